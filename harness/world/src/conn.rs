@@ -542,6 +542,7 @@ impl Conn {
         let pipe = &mut self.pipes[side];
         let key = pipe.key.and(pipe.chunks);
         let latency_ns = routes.latency(here, there, key);
+        pipe.bytes_per_s = routes.get(here, there).bytes_per_s;
         let (first, last) = config.corruptible_ports;
         let corrupt = if (first..=last).contains(&self.port) {
             routes.get(here, there).corrupt_permille

@@ -21,6 +21,12 @@ impl World {
         self.net(|net, _| net.routes.get_mut(from, to).latency = latency);
     }
 
+    /// Limits the bandwidth of each connection on a route; 0 removes the limit. Connections do not
+    /// compete with each other.
+    pub fn set_bandwidth(&self, from: HostId, to: HostId, bytes_per_s: u64) {
+        self.net(|net, _| net.routes.get_mut(from, to).bytes_per_s = bytes_per_s.try_into().ok());
+    }
+
     /// Partitions a route without notifying either host. Data in flight is held, and retransmitted
     /// some time after the last partition has healed.
     pub fn partition(&self, from: HostId, to: HostId) {

@@ -3,11 +3,23 @@
 //! A pipe never drops, duplicates or reorders data, and arrival times never decrease. At most
 //! `window` bytes are unread or in flight. A severed pipe still delivers the prefix that it has
 //! kept, and discards everything written later.
+//!
+//! A pipe with a bandwidth delivers its data in segments, each no sooner after the previous one than
+//! its transmission takes.
 
 use super::timers::{NEVER, Timers, Waiter};
 use gamekeeper_io::simulated::Key;
 use std::collections::VecDeque;
+use std::num::NonZeroU64;
 use tokio::io::ReadBuf;
+
+/// A segment holds at most the data that a pipe transmits in this fraction of a second, so that a long
+/// write does not look like silence.
+const SEGMENTS_PER_S: u64 = 50;
+
+fn transmission_ns(bytes: usize, bytes_per_s: Option<NonZeroU64>) -> u64 {
+    bytes_per_s.map_or(0, |rate| bytes as u64 * 1_000_000_000 / rate)
+}
 
 /// Data that arrives together. `due_ns` is [`NEVER`] while the route is blocked.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +48,8 @@ pub(super) struct Pipe {
     /// Bytes that have been read but not acknowledged, because the return route is blocked.
     unacked: usize,
     window: usize,
+    /// The bandwidth, if it is limited.
+    pub(super) bytes_per_s: Option<NonZeroU64>,
     last_due_ns: u64,
     /// The key prefix for this pipe's random numbers.
     pub(super) key: Key,
@@ -58,6 +72,7 @@ impl Pipe {
             taken: 0,
             unacked: 0,
             window,
+            bytes_per_s: None,
             last_due_ns: 0,
             key,
             chunks: 0,
@@ -108,7 +123,7 @@ impl Pipe {
     }
 
     /// Sends data, which arrives after `latency_ns`. With `None`, the data is held until the route
-    /// is unblocked. Returns the arrival time.
+    /// is unblocked. Returns the arrival time of the first bytes.
     pub(super) fn push(&mut self, data: &[u8], now_ns: u64, latency_ns: Option<u64>) -> u64 {
         assert!(
             data.len() <= self.free_capacity(),
@@ -120,7 +135,14 @@ impl Pipe {
             return NEVER;
         }
         self.bytes.extend(data);
-        self.add_delivery(now_ns, latency_ns, data.len(), false)
+        let Some(rate) = self.bytes_per_s else {
+            return self.add_delivery(now_ns, latency_ns, data.len(), false);
+        };
+        let mut first_ns = NEVER;
+        for segment in data.chunks(rate.get().div_ceil(SEGMENTS_PER_S) as usize) {
+            first_ns = first_ns.min(self.add_delivery(now_ns, latency_ns, segment.len(), false));
+        }
+        first_ns
     }
 
     /// Discards written data, which still counts against the window.
@@ -146,6 +168,7 @@ impl Pipe {
         let due_ns = match latency_ns {
             Some(latency_ns) if !behind_held => {
                 self.last_due_ns = self.last_due_ns.max(now_ns + latency_ns);
+                self.last_due_ns += transmission_ns(len, self.bytes_per_s);
                 self.last_due_ns
             }
             Some(_) | None => NEVER,
@@ -243,6 +266,7 @@ impl Pipe {
         for (nth, delivery) in self.deliveries.iter_mut().enumerate() {
             if delivery.due_ns == NEVER {
                 delivery.due_ns = last_ns.max(now_ns + latency_ns(nth as u64));
+                delivery.due_ns += transmission_ns(delivery.len, self.bytes_per_s);
             }
             last_ns = last_ns.max(delivery.due_ns);
         }
@@ -309,6 +333,17 @@ mod tests {
         );
         assert_eq!(take(&mut pipe, 50).0, ReadResult::End);
         assert_eq!(take(&mut pipe, 50).0, ReadResult::End);
+    }
+
+    #[test]
+    fn bandwidth_spreads_a_write_and_delays_the_next() {
+        const MS: u64 = 1_000_000;
+        let mut pipe = pipe(1_000);
+        pipe.bytes_per_s = NonZeroU64::new(1_000);
+        assert_eq!(pipe.push(&[0; 100], 0, Some(5 * MS)), 25 * MS);
+        assert_eq!(pipe.push(b"ping", MS, Some(5 * MS)), 109 * MS);
+        assert_eq!(pipe.arrived(65 * MS), 60);
+        assert_eq!(pipe.push(b"ping", 200 * MS, Some(5 * MS)), 209 * MS);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use super::host_id::HostId;
 use super::latency::LatencyModel;
 use gamekeeper_io::simulated::Key;
+use std::num::NonZeroU64;
 
 /// Distinguishes the random numbers that belong to one chunk of data.
 pub(super) mod purpose {
@@ -59,6 +60,8 @@ impl Default for NetConfig {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Route {
     pub(super) latency: LatencyModel,
+    /// The bandwidth of each connection, if it is limited.
+    pub(super) bytes_per_s: Option<NonZeroU64>,
     pub(super) partitions: u32,
     pub(super) clogs: u32,
     /// The start of the oldest active partition.

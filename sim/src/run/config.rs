@@ -238,6 +238,7 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
         config.read_buffer_bytes = (narrow(bytes_min), narrow(bytes_max));
     }
     config.link_backlog_bytes_max = sizes.link_backlog_bytes_max as usize;
+    config.link_quantum_bytes = narrow(scenario.settings.peer_links.quantum_bytes);
     config.client_backlog_bytes_max = sizes.client_backlog_bytes_max as usize;
     let tick_ms = scenario.settings.timing.tick_ms;
     config.connect_ms_max = tick_ms * scenario.settings.timing.sync_limit;

@@ -339,12 +339,18 @@ impl HealthyClients {
         if lost.since < lost.until {
             // The client has timed out on an unresponsive server.
             let is_recent = |ns: u64| ns + self.response_ns_max() > lost.until;
+            // A handshake is a write. Afterwards, the responses to pings suffice.
+            let silence_ms_max = match lost.timeout_ms {
+                0 => self.delays.response_ms(),
+                _ => self.delays.ping_response_ms(),
+            };
+            let is_impatient = lost.until - lost.since < silence_ms_max * NS_PER_MS;
             return first_of([
                 (
                     is_recent(available_ns + self.settle_ns / 2),
                     Exemption::Unavailable,
                 ),
-                (is_recent(lost.since), Exemption::ImpatientClient),
+                (is_impatient, Exemption::ImpatientClient),
                 (is_recent(self.transfer_deadline_ns), Exemption::Transfer),
             ]);
         }

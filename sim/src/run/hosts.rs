@@ -1,6 +1,7 @@
 //! Creates the hosts of servers and clients. A server reads its configuration file at each start.
 
 use super::cpu::{Cpu, WorkNs, compute};
+use super::heartbeat_check::HeartbeatCheck;
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::limit_checks::LimitChecks;
@@ -106,6 +107,18 @@ impl WorldBuilder {
             .collect()
     }
 
+    /// Gives each direction between two servers its own bandwidth, so that some learners lag.
+    pub fn set_bandwidths(&self, servers: &[HostId]) {
+        let least = self.scenario.settings.peer_links.bytes_per_s;
+        let rng = &mut fork(self.scenario.seed, "bandwidths");
+        for from in servers {
+            for to in servers.iter().filter(|to| *to != from) {
+                let bytes_per_s = least * rng.range(100, 150) / 100;
+                self.world.set_bandwidth(*from, *to, bytes_per_s);
+            }
+        }
+    }
+
     pub fn server(&self, machine: Machine) -> HostId {
         let alias = self.state.lock().deployment.hosts[&machine.server].clone();
         let name = machine.name.clone();
@@ -162,6 +175,7 @@ impl WorldBuilder {
         let core = Box::new(gamekeeper_core::server::Server::new(server_config));
         let memory = MemoryChecks::new(&core, &host_config, state.clone());
         let monitor = monitor.with_memory_checks(memory.clone());
+        let heartbeats = HeartbeatCheck::new(server, state.clone(), host_config.link_quantum_bytes);
         let sim_machine = SimMachine {
             server: core,
             memory: memory.clone(),
@@ -172,6 +186,7 @@ impl WorldBuilder {
             hindrances: HindranceMonitor::new(server, state.clone()),
             leader: LeaderMonitor::new(state.clone()),
             peer_checks: PeerChecks::new(server, state.clone()),
+            heartbeats: heartbeats.clone(),
             sync_checks,
             reconfig_checks: ReconfigChecks::new(server, state.clone()),
             removal_check: RemovalCheck::new(server, state.clone()),
@@ -220,6 +235,7 @@ impl WorldBuilder {
             MeteredRuntime {
                 inner: runtime.clone(),
                 checks: memory.clone(),
+                heartbeats,
             },
             host_config,
             sim_machine,

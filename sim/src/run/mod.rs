@@ -55,6 +55,7 @@ mod file_writes;
 mod healthy_clients;
 mod healthy_learners;
 mod healthy_quorum;
+mod heartbeat_check;
 mod hindrances;
 mod hosts;
 mod last_copies;

@@ -136,6 +136,7 @@ impl Conductor {
             .zip(setups.map(|setup| setup.near))
             .collect();
         scenario.set_latencies(&world, &servers, &near);
+        builder.set_bandwidths(&servers);
         let drifts = scenario.set_clocks(&world, &servers);
         let number = u32::try_from(clients.len()).expect("there are at most a few hundred clients");
         let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;

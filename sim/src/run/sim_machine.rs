@@ -1,6 +1,7 @@
 //! A server whose inputs and outputs are monitored.
 
 use super::cpu::Cpu;
+use super::heartbeat_check::HeartbeatCheck;
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
 use super::limit_checks::LimitChecks;
@@ -36,6 +37,7 @@ pub struct SimMachine {
     pub hindrances: HindranceMonitor,
     pub leader: LeaderMonitor,
     pub peer_checks: PeerChecks,
+    pub heartbeats: HeartbeatCheck,
     pub sync_checks: SyncChecks,
     pub reconfig_checks: ReconfigChecks,
     pub removal_check: RemovalCheck,
@@ -114,6 +116,7 @@ impl Machine for SimMachine {
         (self.recorder).report_step_work(self.server.service().meter().spent());
         self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.peer_checks.outputs(now_ns, &self.server, out);
+        self.heartbeats.outputs(out);
         self.release_checks.outputs(&self.server, out);
         self.sync_checks.step(now_ns, &input, &self.server, out);
         self.reconfig_checks

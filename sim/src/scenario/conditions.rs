@@ -1,6 +1,6 @@
 //! The timing conditions under which an ensemble stays live, as `docs/operating/sizing.md` states them.
 
-use super::{Scenario, TIMEOUT_TICKS_MIN};
+use super::{Scenario, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_runner::scenario::Latency;
 
@@ -12,6 +12,10 @@ pub const RETRANSMIT_MS: u64 = 500;
 pub const RESPONSE_MS_MIN: u64 = 300;
 /// A request may wait behind this many commits, because the generated limits are small.
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
+/// The usual size of a write between servers, without its value.
+const WRITE_OVERHEAD_BYTES: u64 = 128;
+/// A server notices the bytes of an encrypted link only in records of this size.
+const RECORD_BYTES: u64 = 4096;
 
 /// The delays of a scenario's network and disks without faults, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +32,11 @@ pub struct Delays {
     pub disk_tail_ms: u64,
     /// How long the link between two servers needs for the largest burst of writes.
     pub transfer_ms: u64,
+    /// How long the messages of one lease renewal wait behind data. Beyond a quantum and the path's
+    /// buffers, larger writes do not prolong it.
+    pub queueing_ms: u64,
+    /// How long a client's own connection needs for a pipeline of the largest values.
+    pub client_transfer_ms: u64,
     /// The interval of the leader's pings.
     pub ping_ms: u64,
     /// The timeout after which a follower abandons an unresponsive leader.
@@ -43,6 +52,11 @@ fn tail_ms(latencies: [Latency; 2]) -> u64 {
     tails[0].max(tails[1]) / 1000
 }
 
+/// The most that one client has in flight. Even without a pipeline, a step may have two writes.
+fn pipeline_bytes(workload: &Workload) -> u64 {
+    workload.pipeline.max(2) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
+}
+
 impl Delays {
     pub fn of(scenario: &Scenario) -> Delays {
         let network = &scenario.network;
@@ -51,28 +65,54 @@ impl Delays {
         let far_ms = network.links.iter().map(|link| link.round_trip_ms).max();
         let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
         let workloads = scenario.settings.workloads.iter();
-        let value_bytes = workloads.map(|workload| workload.value_bytes_max).max();
-        // A value crosses two links, to the leader and then to a follower. Each round trip carries
-        // half a window, because a sender continues only when half of its window is free.
-        let windows = 4 * value_bytes.unwrap_or(0) / network.window_bytes.max(1);
+        let value_bytes = workloads.clone().map(|it| it.value_bytes_max).max();
+        let burst_bytes: u64 = workloads
+            .clone()
+            .map(|it| it.clients * pipeline_bytes(it))
+            .sum();
+        let links = scenario.settings.peer_links;
+        let transmission_ms =
+            |bytes: u64| (1000 * bytes).checked_div(links.bytes_per_s).unwrap_or(0);
+        // Each round trip carries half a window, because a sender continues only when half of its
+        // window is free.
+        let round_trips = |bytes: u64| 2 * bytes / network.window_bytes.max(1);
+        // A value crosses two links, to the leader and then to a follower.
+        let transfer_ms = (round_trips(2 * value_bytes.unwrap_or(0)) * round_trip_ms)
+            .max(transmission_ms(2 * burst_bytes));
+        // A renewal takes two round trips.
+        let queued_bytes = 4 * (links.quantum_bytes + network.window_bytes);
+        let queueing_ms =
+            (round_trips(queued_bytes) * round_trip_ms).max(transmission_ms(queued_bytes));
+        let client_round_trip_ms = 2 * usual_ms(network.clients) + far_ms.unwrap_or(0);
+        let client_bytes = workloads.map(pipeline_bytes).max().unwrap_or(0);
         let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
         Delays {
-            round_trip_ms,
-            client_round_trip_ms: 2 * usual_ms(network.clients) + far_ms.unwrap_or(0),
+            round_trip_ms: round_trip_ms + transmission_ms(RECORD_BYTES),
+            client_round_trip_ms,
             fsync_ms: usual_ms(disk.write) + usual_ms(disk.sync),
             network_tail_ms: tail_ms([network.peers, network.clients]),
             disk_tail_ms: tail_ms([disk.write, disk.sync]),
-            transfer_ms: windows * round_trip_ms,
+            transfer_ms,
+            queueing_ms: queueing_ms.min(transfer_ms),
+            client_transfer_ms: round_trips(client_bytes) * client_round_trip_ms,
             ping_ms: (leader_timeout_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
             leader_timeout_ms,
         }
     }
 
+    /// The delays of exchanges that cannot overtake data.
+    pub(super) fn behind_data(self) -> Delays {
+        Delays {
+            queueing_ms: self.transfer_ms,
+            ..self
+        }
+    }
+
     /// The time from a client's request until its lease is renewed.
     pub fn renewal_ms(&self) -> u64 {
-        let network_ms = 2 * (self.round_trip_ms + self.network_tail_ms) + self.transfer_ms;
+        let network_ms = 2 * (self.round_trip_ms + self.network_tail_ms) + self.queueing_ms;
         2 * self.ping_ms + network_ms + PROCESSING_MS
     }
 
@@ -87,6 +127,18 @@ impl Delays {
     pub fn response_ms(&self) -> u64 {
         let way_ms = self.client_round_trip_ms + 2 * self.network_tail_ms;
         RESPONSE_MS_MIN + 2 * (way_ms + self.commit_ms())
+    }
+
+    /// The longest wait for the response to a ping, which other clients' writes do not prolong.
+    pub fn ping_response_ms(&self) -> u64 {
+        let transfer_ms = self
+            .transfer_ms
+            .min(self.queueing_ms + self.client_transfer_ms);
+        Delays {
+            transfer_ms,
+            ..*self
+        }
+        .response_ms()
     }
 
     /// The longest wait for any response.
@@ -126,4 +178,23 @@ pub fn meets_conditions(scenario: &Scenario) -> bool {
     let delays = Delays::of(scenario);
     let timing = &scenario.settings.timing;
     delays.fit_leader_timeout() && delays.sync_limit_ms_min() <= timing.tick_ms * timing.sync_limit
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::sample;
+
+    #[test]
+    fn larger_writes_delay_commits_but_do_not_excuse_a_lost_session() {
+        let [small, large] = [100_000, 1_000_000].map(|value_bytes_max| {
+            let mut scenario = sample(1);
+            scenario.network.window_bytes = 8 << 10;
+            scenario.settings.peer_links.bytes_per_s = 50_000;
+            scenario.settings.workloads[0].value_bytes_max = value_bytes_max;
+            Delays::of(&scenario)
+        });
+        assert!(small.commit_ms() < large.commit_ms());
+        assert_eq!(small.session_ms_min(), large.session_ms_min());
+    }
 }

@@ -115,6 +115,14 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("watch_bytes_max", s.watch_bytes_max, WATCH_BYTES_MIN, most),
         ],
     );
+    let links = settings.peer_links;
+    problems.check_ranges(
+        "peer_links",
+        &[
+            ("bytes_per_s", links.bytes_per_s, 0, most),
+            ("quantum_bytes", links.quantum_bytes, 64, most),
+        ],
+    );
     let full_disk_ms = settings.operator.full_disk_ms;
     problems.check_ranges("operator", &[("full_disk_ms", full_disk_ms, 0, day / 2)]);
     for (index, planned) in settings.operator.plan.iter().enumerate() {

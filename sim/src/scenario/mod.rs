@@ -21,7 +21,9 @@ pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
 pub use profile::Feature;
-pub use types::{AimedFaults, Kind, RecoveryStage, Settings, Sizes, Start, Timing, Workload};
+pub use types::{
+    AimedFaults, Kind, PeerLinks, RecoveryStage, Settings, Sizes, Start, Timing, Workload,
+};
 
 pub(crate) use complete::complete;
 pub(crate) use constraints::check_constraints;

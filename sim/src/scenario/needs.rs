@@ -6,7 +6,7 @@
 
 use super::operator::{names_servers, pins_clients};
 use super::profile::{self, Feature, PRODUCTION_SESSION_MS, TICK_MS_MAX};
-use super::{Scenario, ScenarioFile, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
+use super::{PeerLinks, Scenario, ScenarioFile, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
 use gamekeeper_workload::WorkloadKind;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,6 +15,7 @@ const VOTERS: &str = "cluster.voters";
 const TICK: &str = "timing.tick_ms";
 const SESSION: &str = "timing.session_timeout_ms";
 const WINDOW: &str = "network.window_bytes";
+pub(super) const QUANTUM: &str = "peer_links.quantum_bytes";
 const FAULT_PHASE: &str = "phases.faults_ms";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -161,6 +162,18 @@ impl Feature {
                 vec![at_least(WINDOW, 10 << 10), Need::Unset("network.links")],
                 clients(),
                 production_sizes(|key| !UNRELATED_TO_LOAD.contains(&key)),
+            ],
+            Feature::BusyUplink => vec![
+                vec![
+                    within("peer_links.bytes_per_s", profile::UPLINK_BYTES_PER_S),
+                    within(QUANTUM, 64..=4 << 10),
+                    within(WINDOW, 2 << 10..=16 << 10),
+                    Need::NoOperator,
+                ],
+                ensemble(),
+                clients(),
+                ordinary_latencies(),
+                large_flow_limits(),
             ],
             Feature::Idle | Feature::Busy => vec![clients()],
             Feature::Bursts => vec![
@@ -344,6 +357,7 @@ fn production() -> Vec<Need> {
         exactly("timing.notify_wait_ms_min", defaults.redial_wait_ms.0),
         exactly("timing.notify_wait_ms_max", defaults.redial_wait_ms.1),
         within(SESSION, PRODUCTION_SESSION_MS),
+        exactly(QUANTUM, PeerLinks::default().quantum_bytes),
     ];
     let sizes = sizes_by_key().into_iter();
     needs.extend(sizes.map(|(key, value)| exactly(&format!("sizes.{key}"), value)));

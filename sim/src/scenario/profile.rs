@@ -9,6 +9,7 @@ use super::conditions::{Delays, meets_conditions};
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::episode::STORM_MS;
 use super::limits::REQUEST_WORK_MIN;
+use super::needs::QUANTUM;
 use super::{
     Scenario, ScenarioFile, Settings, Sizes, Start, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload,
 };
@@ -34,6 +35,11 @@ const LOST_LOG_PERMILLE: u64 = 250;
 const SWARM_PERMILLE: u64 = 500;
 /// The probability that a run with a swarm gets one of [`INTERLEAVINGS`], if it has room for it.
 const INTERLEAVING_PERMILLE: u64 = 600;
+/// The shares of the storms without production's settings that have a busy uplink, or a small quantum.
+const BUSY_UPLINK_PERMILLE: u64 = 80;
+const SMALL_QUANTUM_PERMILLE: u64 = 400;
+/// The bandwidths of a busy uplink. They are low, because a run's CPU time grows with its bytes.
+pub(super) const UPLINK_BYTES_PER_S: RangeInclusive<u64> = 64_000..=200_000;
 const LAG_FAULTS_MAX: usize = 150;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 pub(super) const PRODUCTION_SESSION_MS: RangeInclusive<u64> = 4_000..=40_000;
@@ -72,6 +78,8 @@ pub enum Feature {
     SlowFsync,
     /// Values of up to 1 MB, on links of a few Mbit/s.
     LargeValues,
+    /// One client's writes occupy the links between servers for seconds, while others only read.
+    BusyUplink,
     /// Few clients with long pauses.
     Idle,
     /// A read-only client that never pauses for long.
@@ -217,7 +225,15 @@ pub(super) fn conflict(a: Feature, b: Feature) -> bool {
     };
     let shortens_epochs =
         [a, b].contains(&ShortEpochs) && [a, b].into_iter().any(needs_long_epochs);
-    a == b || shortens_epochs || groups.iter().any(has_both)
+    // These need more bandwidth, or shorter delays.
+    let needs_fast_links = |feature| {
+        matches!(
+            feature,
+            ShortTick | LargeValues | Bursts | FanOut | ShortEpochs
+        )
+    };
+    let slows_links = [a, b].contains(&BusyUplink) && [a, b].into_iter().any(needs_fast_links);
+    a == b || shortens_epochs || slows_links || groups.iter().any(has_both)
 }
 
 /// Chooses the features of a storm, among those that the file allows.
@@ -257,6 +273,26 @@ pub(super) fn choose(
         }
     }
     scenario.settings.profile = features;
+}
+
+/// Gives some storms a busy uplink instead of their chosen features. Others get a small quantum, so that
+/// heartbeats overtake ordinary writes too, during every kind of fault.
+pub(super) fn choose_peer_links(scenario: &mut Scenario, file: &ScenarioFile, seed: u64) {
+    let settings = &scenario.settings;
+    if settings.has(Feature::Production) || settings.has(Feature::LargeValues) {
+        return;
+    }
+    let rng = &mut fork(seed, "peer links");
+    let is_allowed = |feature: Feature| feature.is_generated_for(scenario, file);
+    if rng.chance(BUSY_UPLINK_PERMILLE) && is_allowed(Feature::BusyUplink) {
+        let mut features = vec![Feature::BusyUplink];
+        if rng.chance(500) && is_allowed(Feature::Calm) {
+            features.push(Feature::Calm);
+        }
+        scenario.settings.profile = features;
+    } else if rng.chance(SMALL_QUANTUM_PERMILLE) && !file.has_key(QUANTUM) {
+        scenario.settings.peer_links.quantum_bytes = rng.log_range(128, 4 << 10);
+    }
 }
 
 fn generate_incident(seed: u64) -> &'static [Feature] {
@@ -439,6 +475,23 @@ pub(super) fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut Ra
             // Slow transfers need long timeouts, which must elapse before stability is checked.
             scenario.phases.faults_ms *= 2;
         }
+        Feature::BusyUplink => {
+            let links = &mut scenario.settings.peer_links;
+            links.bytes_per_s =
+                rng.log_range(*UPLINK_BYTES_PER_S.start(), *UPLINK_BYTES_PER_S.end());
+            links.quantum_bytes = rng.log_range(512, 4 << 10);
+            network.window_bytes = rng.log_range(4 << 10, 16 << 10);
+            // The links between servers must be the bottleneck.
+            network.clients.base_us = network.clients.base_us.min(400);
+            network.clients.spread_us = network.clients.spread_us.min(400);
+            raise_flow_limits(sizes);
+            // The links must sustain the load, of which the large writes are the greater part.
+            scenario.settings.workloads.truncate(2);
+            for workload in &mut scenario.settings.workloads {
+                workload.value_bytes_max = workload.value_bytes_max.min(64);
+            }
+            scenario.phases.faults_ms /= 2;
+        }
         Feature::Bursts => {
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
             sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
@@ -575,6 +628,16 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     if settings.has(Feature::LargeValues) {
         (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 16, 1_000_000, 2));
     }
+    if settings.has(Feature::BusyUplink) {
+        let value_ms = rng.range(500, 2_000);
+        let bytes = settings.peer_links.bytes_per_s * value_ms / 1000;
+        let writer = one(WorkloadKind::Bursts, 2 * value_ms, bytes, 1);
+        let readers = Workload {
+            clients: 3,
+            ..one(WorkloadKind::Reader, 300, 8, 1)
+        };
+        settings.workloads.extend([writer, readers]);
+    }
     if settings.has(Feature::Stalls) {
         let sessions = one(WorkloadKind::Sessions, faults_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
@@ -665,10 +728,17 @@ pub(super) fn raise_flow_limits(sizes: &mut Sizes) {
 pub(super) fn meet_conditions(scenario: &mut Scenario, file: &ScenarioFile) {
     let is_open = |key: &str| !file.has_key(&format!("timing.{key}"));
     loop {
-        let delays = Delays::of(scenario);
+        // Elections and the opening of sessions wait behind data, so their timeouts allow for a transfer.
+        // The sessions of a busy uplink do not, because they test that renewals need no such allowance.
+        let delays = Delays::of(scenario).behind_data();
+        let session_delays = if scenario.settings.has(Feature::BusyUplink) {
+            Delays::of(scenario)
+        } else {
+            delays
+        };
         let timing = &mut scenario.settings.timing;
         let session_ms_min = if is_open("session_timeout_ms") {
-            session_ms_min(&delays)
+            session_ms_min(&session_delays)
         } else {
             timing.session_timeout_ms
         };
@@ -704,8 +774,12 @@ fn session_ms_min(delays: &Delays) -> u64 {
 /// Reports the times in the file that are too short for the delays or the tick of the profile.
 pub(super) fn check_timeouts(scenario: &Scenario, file: &ScenarioFile, problems: &mut Problems) {
     use Feature::*;
-    let affects_timing =
-        |it: &Feature| matches!(it, ShortTick | Wan | SlowFsync | LargeValues | Bursts);
+    let affects_timing = |it: &Feature| {
+        matches!(
+            it,
+            ShortTick | Wan | SlowFsync | LargeValues | BusyUplink | Bursts
+        )
+    };
     if !scenario.settings.profile.iter().any(affects_timing) {
         return;
     }

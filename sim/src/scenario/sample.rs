@@ -2,7 +2,7 @@
 
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::limits::{BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
-use super::types::Timing;
+use super::types::{PeerLinks, Timing};
 use super::{Kind, Scenario, ScenarioFile, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_core::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
@@ -39,6 +39,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         start: start(&mut fork(seed, "start")),
         timing: timing(&mut fork(seed, "timing")),
         sizes: sizes(&mut fork(seed, "sizes")),
+        peer_links: PeerLinks::default(),
         workloads: workloads(seed),
         operator: operator::generate_files(seed),
         aimed: Vec::new(),

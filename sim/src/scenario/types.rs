@@ -1,6 +1,7 @@
 //! The settings of the service and of its clients.
 
 use super::{Feature, Operator};
+use gamekeeper_core::base::limits::LINK_QUANTUM_BYTES;
 use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,8 @@ pub struct Settings {
     pub timing: Timing,
     /// Size limits. Small values make rare code paths frequent.
     pub sizes: Sizes,
+    #[serde(default)]
+    pub peer_links: PeerLinks,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
     pub aimed: Vec<AimedFaults>,
@@ -146,6 +149,9 @@ impl fmt::Display for Settings {
             s.proposals_max,
             s.conn_requests_max
         )?;
+        if self.peer_links != PeerLinks::default() {
+            writeln!(f, "peer links {}", self.peer_links)?;
+        }
         let workload: Vec<String> = self
             .workloads
             .iter()
@@ -171,6 +177,34 @@ impl fmt::Display for Settings {
             writeln!(f, "aimed      {kinds} when server {server} is {stage}")?;
         }
         write!(f, "{}", self.operator)
+    }
+}
+
+/// How data travels between servers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PeerLinks {
+    /// The least bandwidth, or 0 for no limit. Each direction between two servers has up to 50% more.
+    pub bytes_per_s: u64,
+    /// How much data a server puts into a link's output buffer at a time.
+    pub quantum_bytes: u64,
+}
+
+impl Default for PeerLinks {
+    fn default() -> PeerLinks {
+        PeerLinks {
+            bytes_per_s: 0,
+            quantum_bytes: LINK_QUANTUM_BYTES as u64,
+        }
+    }
+}
+
+impl fmt::Display for PeerLinks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.bytes_per_s > 0 {
+            write!(f, "{} B/s, ", self.bytes_per_s)?;
+        }
+        write!(f, "quantum {} B", self.quantum_bytes)
     }
 }
 

@@ -1,7 +1,9 @@
-//! A runtime that reports the use of a server's sockets to its [`MemoryChecks`].
+//! A runtime that reports the use of a server's sockets to its [`MemoryChecks`] and its
+//! [`HeartbeatCheck`].
 
 use super::MemoryChecks;
 use crate::run::config::PEER_PORT;
+use crate::run::heartbeat_check::{HeartbeatCheck, LinkTap};
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_runtime::{Accepted, Listener, Runtime};
 use gamekeeper_world::SimRuntime;
@@ -22,11 +24,13 @@ pub(super) struct SocketId(pub(super) u64);
 pub struct MeteredRuntime {
     pub inner: SimRuntime,
     pub checks: MemoryChecks,
+    pub heartbeats: HeartbeatCheck,
 }
 
 pub struct MeteredListener {
     inner: <SimRuntime as Runtime>::Listener,
     checks: MemoryChecks,
+    heartbeats: HeartbeatCheck,
 }
 
 pub struct MeteredRead {
@@ -37,6 +41,7 @@ pub struct MeteredRead {
 
 pub struct MeteredWrite {
     inner: SimWrite,
+    tap: Option<LinkTap>,
     socket: SocketId,
     checks: MemoryChecks,
 }
@@ -44,6 +49,7 @@ pub struct MeteredWrite {
 /// `client` is `None` for a connection to another server.
 fn meter(
     checks: &MemoryChecks,
+    heartbeats: &HeartbeatCheck,
     read: SimRead,
     write: SimWrite,
     client: Option<SocketAddr>,
@@ -56,6 +62,7 @@ fn meter(
     };
     let write = MeteredWrite {
         inner: write,
+        tap: client.is_none().then(|| heartbeats.tap()),
         socket,
         checks: checks.clone(),
     };
@@ -89,6 +96,7 @@ impl Runtime for MeteredRuntime {
         Ok(MeteredListener {
             inner: self.inner.listen(addr).await?,
             checks: self.checks.clone(),
+            heartbeats: self.heartbeats.clone(),
         })
     }
 
@@ -98,7 +106,7 @@ impl Runtime for MeteredRuntime {
 
     async fn connect(&self, addr: SocketAddr) -> io::Result<(MeteredRead, MeteredWrite)> {
         let (read, write) = self.inner.connect(addr).await?;
-        Ok(meter(&self.checks, read, write, None))
+        Ok(meter(&self.checks, &self.heartbeats, read, write, None))
     }
 
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk> {
@@ -113,7 +121,7 @@ impl Listener for MeteredListener {
     async fn accept(&mut self) -> io::Result<Accepted<MeteredRead, MeteredWrite>> {
         let Accepted { read, write, addr } = self.inner.accept().await?;
         let client = (self.local_addr()?.port() != PEER_PORT).then_some(addr);
-        let (read, write) = meter(&self.checks, read, write, client);
+        let (read, write) = meter(&self.checks, &self.heartbeats, read, write, client);
         Ok(Accepted { read, write, addr })
     }
 
@@ -158,6 +166,9 @@ impl AsyncWrite for MeteredWrite {
         self.checks
             .lock()
             .record_write(self.socket, data.len(), accepted);
+        if let Some(tap) = &mut self.tap {
+            tap.record_write(&data[..accepted]);
+        }
         polled
     }
 

@@ -1,0 +1,272 @@
+//! `PromptHeartbeat`: from the step that sends a heartbeat until the heartbeat enters its socket, that
+//! socket accepts at most two quanta of data, plus as much data as it accepts of other messages.
+//!
+//! A *heartbeat* is any message on which leases and the freshness of a learner depend. The check counts
+//! bytes, so it holds during faults and needs no timing condition. It does not use the server's lanes,
+//! and cannot read encrypted links.
+
+use super::run_state::RunStateHandle;
+use super::server_monitor::{ACK, PROPOSE};
+use gamekeeper_core::base::{LinkKind, Output, ServerId};
+use gamekeeper_server::hello::{HELLO_BYTES, Hello};
+use gamekeeper_server::wire::{FrameKind, PEER_HEADER_BYTES, split_peer_word};
+use gamekeeper_world::lock;
+use std::sync::{Arc, Mutex, Weak};
+
+// The first bytes of messages.
+const SNAP_CHUNK: u8 = 8;
+const COMMIT: u8 = 16;
+const PING: u8 = 17;
+const PONG: u8 = 18;
+const APP: u8 = 19;
+// The second bytes of the service's messages.
+const WRITE: u8 = 1;
+const TOUCH: u8 = 5;
+const TOUCHED: u8 = 11;
+
+/// This prefix of a heartbeat includes its round, zxid or timestamp.
+const PREFIX_BYTES: usize = 10;
+
+#[derive(Clone, Copy, PartialEq)]
+struct Heartbeat {
+    name: &'static str,
+    prefix: [u8; PREFIX_BYTES],
+}
+
+impl Heartbeat {
+    fn of(message: &[u8]) -> Option<Heartbeat> {
+        let name = match message {
+            [PING, ..] => "Ping",
+            [PONG, ..] => "Pong",
+            [ACK, ..] => "Ack",
+            [COMMIT, ..] => "Commit",
+            [APP, TOUCH, ..] => "Touch",
+            [APP, TOUCHED, ..] => "Touched",
+            _ => return None,
+        };
+        let prefix = std::array::from_fn(|at| message.get(at).copied().unwrap_or(0));
+        Some(Heartbeat { name, prefix })
+    }
+}
+
+/// The bytes that a socket has accepted.
+#[derive(Clone, Copy, Default)]
+struct Written {
+    data: usize,
+    other: usize,
+}
+
+/// The output of one learner link, after its hello.
+#[derive(Default)]
+struct Stream {
+    written: Written,
+    /// The heartbeats that may appear in this stream, each with `written` at the time of its step. Sockets
+    /// do not know their links, so the list includes the heartbeats of other links.
+    expected: Vec<(Heartbeat, Written)>,
+    /// The incomplete header and prefix of the next frame.
+    head: Vec<u8>,
+    /// What remains of the current frame after its prefix.
+    rest_bytes: usize,
+    is_data: bool,
+}
+
+impl Stream {
+    /// Returns a description of the first late heartbeat in these bytes.
+    fn record_write(&mut self, mut bytes: &[u8], quantum_bytes: usize) -> Option<String> {
+        let mut late = None;
+        while !bytes.is_empty() {
+            let skipped = self.rest_bytes.min(bytes.len());
+            self.rest_bytes -= skipped;
+            if self.is_data {
+                self.written.data += skipped;
+            } else {
+                self.written.other += skipped;
+            }
+            bytes = &bytes[skipped..];
+            if !fill(&mut self.head, &mut bytes, PEER_HEADER_BYTES) {
+                break;
+            }
+            let word = u32::from_be_bytes(*self.head.first_chunk().expect("a whole header"));
+            let (kind, length) = split_peer_word(word).expect("a server writes valid frames");
+            let prefix_bytes = length.min(PREFIX_BYTES);
+            if !fill(&mut self.head, &mut bytes, PEER_HEADER_BYTES + prefix_bytes) {
+                break;
+            }
+            let prefix = &self.head[PEER_HEADER_BYTES..];
+            self.rest_bytes = length - prefix_bytes;
+            self.is_data = kind != FrameKind::Whole
+                || matches!(prefix, [PROPOSE | SNAP_CHUNK, ..] | [APP, WRITE, ..]);
+            if !self.is_data {
+                if let Some(heartbeat) = Heartbeat::of(prefix) {
+                    late = late.or(self.check(heartbeat, quantum_bytes));
+                }
+                self.written.other += self.head.len();
+            }
+            self.head.clear();
+        }
+        late
+    }
+
+    fn check(&mut self, heartbeat: Heartbeat, quantum_bytes: usize) -> Option<String> {
+        // Of several equal heartbeats, the last one has waited least.
+        let index = self.expected.iter().rposition(|(it, _)| *it == heartbeat)?;
+        let (_, before) = self.expected[index];
+        let name = heartbeat.name;
+        let passed = self
+            .expected
+            .extract_if(..=index, |(it, _)| it.name == name);
+        passed.for_each(drop);
+        let bytes = self.written.data - before.data;
+        let bytes_max = 2 * quantum_bytes + self.written.other - before.other;
+        (bytes > bytes_max).then(|| {
+            format!("let its {name} wait behind {bytes} bytes of data; the bound is {bytes_max}")
+        })
+    }
+}
+
+/// Moves bytes to `head` until it has at least this length. Returns false if they do not suffice.
+fn fill(head: &mut Vec<u8>, bytes: &mut &[u8], length: usize) -> bool {
+    let (moved, rest) = bytes.split_at(length.saturating_sub(head.len()).min(bytes.len()));
+    head.extend_from_slice(moved);
+    *bytes = rest;
+    head.len() >= length
+}
+
+/// The check of one process. Clones share their streams.
+#[derive(Clone)]
+pub struct HeartbeatCheck {
+    server: ServerId,
+    state: RunStateHandle,
+    quantum_bytes: usize,
+    streams: Arc<Mutex<Vec<Weak<Mutex<Stream>>>>>,
+}
+
+impl HeartbeatCheck {
+    pub fn new(server: ServerId, state: RunStateHandle, quantum_bytes: usize) -> HeartbeatCheck {
+        HeartbeatCheck {
+            server,
+            state,
+            quantum_bytes,
+            streams: Arc::default(),
+        }
+    }
+
+    /// Call this with the outputs of each step.
+    pub fn outputs(&self, outputs: &[Output]) {
+        let mut previous = None;
+        for output in outputs {
+            if let Output::LinkSend { message, .. } = output
+                && let Some(heartbeat) = Heartbeat::of(message)
+                && previous.replace(heartbeat) != Some(heartbeat)
+            {
+                for stream in lock(&self.streams).iter().filter_map(Weak::upgrade) {
+                    let stream = &mut *lock(&stream);
+                    stream.expected.push((heartbeat, stream.written));
+                }
+            }
+        }
+    }
+
+    /// Returns the observer for a new socket to another server.
+    pub fn tap(&self) -> LinkTap {
+        LinkTap {
+            check: self.clone(),
+            hello: Vec::new(),
+            stream: None,
+        }
+    }
+}
+
+/// Observes what one socket accepts.
+pub struct LinkTap {
+    check: HeartbeatCheck,
+    hello: Vec<u8>,
+    /// `None` unless the hello has announced a learner link without encryption.
+    stream: Option<Arc<Mutex<Stream>>>,
+}
+
+impl LinkTap {
+    pub fn record_write(&mut self, mut bytes: &[u8]) {
+        let check = &self.check;
+        if self.hello.len() < HELLO_BYTES
+            && fill(&mut self.hello, &mut bytes, HELLO_BYTES)
+            && let Some(Ok(hello)) = self.hello.first_chunk().map(Hello::decode)
+            && hello.kind == LinkKind::Learner
+            && !hello.authenticates
+        {
+            let mut streams = lock(&check.streams);
+            streams.retain(|it| it.strong_count() > 0);
+            streams.push(Arc::downgrade(self.stream.insert(Arc::default())));
+        }
+        if let Some(stream) = &self.stream
+            && let Some(what) = lock(stream).record_write(bytes, check.quantum_bytes)
+        {
+            check
+                .state
+                .violated_by(check.server, "PromptHeartbeat", what);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gamekeeper_core::base::{LinkId, Mono, Zxid};
+    use gamekeeper_core::replication::zab::{message::Message, wire};
+    use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
+    use gamekeeper_server::hello::Versions;
+    use gamekeeper_server::wire::put_peer_frame;
+
+    /// Sends a heartbeat behind a long message, of which `waiting_bytes` have not entered the socket.
+    fn is_late(heartbeat: &Message, waiting_bytes: usize) -> bool {
+        let state = RunStateHandle::new(1, 1, false);
+        let check = HeartbeatCheck::new(ServerId(1), state.clone(), 100);
+        let hello = Hello {
+            dialled: true,
+            from: ServerId(1),
+            to: ServerId(2),
+            kind: LinkKind::Learner,
+            authenticates: false,
+            versions: Versions::SUPPORTED,
+        };
+        let mut bytes = hello.encode().to_vec();
+        let data = wire::encode(&Message::SnapChunk(vec![0; 1_000].into()));
+        put_peer_frame(&mut bytes, 0, FrameKind::Whole, &data);
+        let mut waiting = bytes.split_off(bytes.len() - waiting_bytes);
+        let message = wire::encode(heartbeat);
+        put_peer_frame(&mut waiting, 1, FrameKind::Whole, &message);
+        let mut tap = check.tap();
+        bytes.chunks(7).for_each(|piece| tap.record_write(piece));
+        let link = LinkId(1);
+        check.outputs(&[Output::LinkSend { link, message }]);
+        waiting.chunks(7).for_each(|piece| tap.record_write(piece));
+        state.lock().violation.is_some()
+    }
+
+    #[test]
+    fn every_kind_of_heartbeat_may_wait_behind_two_quanta() {
+        let zxid = Zxid::ZERO;
+        let sent = Mono(1);
+        let touch = ForwardedRequest::Touch {
+            sessions: Vec::new(),
+            at: sent,
+        };
+        let touched = LeaderReply::Touched {
+            sessions: Vec::new(),
+            at: sent,
+            committed: zxid,
+            grants_margin: true,
+        };
+        for heartbeat in [
+            Message::Ping { round: 1, sent },
+            Message::Pong { round: 1, sent },
+            Message::Ack { zxid },
+            Message::Commit { zxid },
+            Message::App(touch.encode()),
+            Message::App(touched.encode()),
+        ] {
+            assert!(!is_late(&heartbeat, 200), "{heartbeat:?}");
+            assert!(is_late(&heartbeat, 201), "{heartbeat:?}");
+        }
+    }
+}
