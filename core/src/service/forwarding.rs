@@ -56,8 +56,6 @@ pub enum ForwardedRequest {
     Begin {
         /// The sender's clock.
         at: Mono,
-        /// As a leader, the sender would keep sessions for a [margin](super::lease::margin_ms).
-        keeps_margin: bool,
     },
     /// The leader replies with [`LeaderReply::Marked`] once it has handled everything before this.
     Mark,
@@ -123,8 +121,6 @@ pub enum LeaderReply {
         at: Mono,
         /// Every transaction that was committed before the time `at` has this zxid or a lower one.
         committed: Zxid,
-        /// The leader and all its learners keep sessions for a [margin](super::lease::margin_ms).
-        grants_margin: bool,
     },
     /// The session to be attached does not exist, or the password is wrong.
     SessionUnknown {
@@ -223,11 +219,6 @@ fn zxid(r: &mut Reader<'_>) -> Result<Zxid, JuteError> {
     r.long().map(Zxid::from_wire)
 }
 
-/// Reads a flag at the end of a message. Earlier versions neither send nor read it.
-fn appended_flag(r: &mut Reader<'_>) -> Result<bool, JuteError> {
-    Ok(r.left() > 0 && r.byte()? != 0)
-}
-
 fn mono(r: &mut Reader<'_>) -> Result<Mono, JuteError> {
     r.long().map(|ns| Mono(ns as u64))
 }
@@ -271,10 +262,9 @@ impl ForwardedRequest {
 
     pub fn encode(&self) -> Bytes {
         match self {
-            ForwardedRequest::Begin { at, keeps_margin } => {
+            ForwardedRequest::Begin { at } => {
                 let mut w = header(BEGIN);
                 w.long(at.0 as i64);
-                w.byte((*keeps_margin).into());
                 w.finish()
             }
             ForwardedRequest::Mark => Bytes::from_static(&[MARK]),
@@ -325,10 +315,7 @@ impl ForwardedRequest {
     pub fn decode(bytes: &[u8]) -> Result<ForwardedRequest, JuteError> {
         let r = &mut Reader::new(bytes);
         Ok(match r.byte()? {
-            BEGIN => ForwardedRequest::Begin {
-                at: mono(r)?,
-                keeps_margin: appended_flag(r)?,
-            },
+            BEGIN => ForwardedRequest::Begin { at: mono(r)? },
             MARK => ForwardedRequest::Mark,
             WRITE => ForwardedRequest::Write(ForwardedWrite::decode(r)?.into()),
             OPEN_SESSION => ForwardedRequest::OpenSession {
@@ -414,13 +401,11 @@ impl LeaderReply {
                 sessions,
                 at,
                 committed,
-                grants_margin,
             } => {
                 w = header(TOUCHED);
                 w.long(at.0 as i64);
                 w.long(committed.to_wire());
                 w.vector(sessions, |w, session| w.long(session.0));
-                w.byte((*grants_margin).into());
             }
             LeaderReply::Rejected { id } => w = header_with_id(REJECTED, *id),
             LeaderReply::SessionUnknown { id } => w = header_with_id(SESSION_UNKNOWN, *id),
@@ -448,7 +433,6 @@ impl LeaderReply {
                 at: mono(r)?,
                 committed: zxid(r)?,
                 sessions: sessions(r)?,
-                grants_margin: appended_flag(r)?,
             },
             REJECTED => LeaderReply::Rejected { id: request_id(r)? },
             SESSION_UNKNOWN => LeaderReply::SessionUnknown { id: request_id(r)? },

@@ -3,13 +3,10 @@
 use crate::server::{CLOSE, get, set};
 use crate::sessions::cluster_with_default_tick;
 use crate::testbed::Cluster;
-use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, Mono, ServerId, SessionId};
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{ConnectRequest, Request};
-use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::ServerConfig;
-use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
 
 /// Ticks and session timeouts, in ms.
 const TIMINGS: [(u32, u64); 7] = [
@@ -103,50 +100,6 @@ fn a_session_outlasts_its_clients_trust_in_the_last_frame() {
             (timeout_ms * 2 / 3..expiry_ms_max).contains(&silent_ms),
             "{timeout_ms}: {silent_ms}"
         );
-    }
-}
-
-/// Removes the last byte of the messages that `selects` accepts, as an earlier version sends them.
-fn omit_flag(message: Bytes, selects: fn(&[u8]) -> bool) -> Bytes {
-    match wire::decode(&message) {
-        Ok(Message::App(body)) if selects(&body) => {
-            wire::encode(&Message::App(body.slice(..body.len() - 1)))
-        }
-        _ => message,
-    }
-}
-
-fn from_old_leader(message: Bytes) -> Bytes {
-    omit_flag(message, |body| {
-        matches!(LeaderReply::decode(body), Ok(LeaderReply::Touched { .. }))
-    })
-}
-
-fn from_old_learner(message: Bytes) -> Bytes {
-    omit_flag(message, |body| {
-        matches!(
-            ForwardedRequest::decode(body),
-            Ok(ForwardedRequest::Begin { .. })
-        )
-    })
-}
-
-#[test]
-fn a_lease_has_no_margin_while_the_leader_or_a_successor_keeps_none() {
-    for old in [from_old_leader, from_old_learner] {
-        let (mut c, leader) = cluster_with_default_tick();
-        let other = c.others(leader)[1];
-        for (rewrite, has_margin) in [(old, false), (std::convert::identity, true)] {
-            c.rewrite = rewrite;
-            c.crash(other);
-            c.boot(other);
-            c.run(2_000);
-            let client = Client::connect(&mut c, 30_000);
-            c.run(10_300);
-            assert_eq!(client.ping(&mut c), has_margin);
-            c.run(210);
-            assert_eq!(c.reply(client.conn).is_none(), has_margin);
-        }
     }
 }
 

@@ -255,7 +255,6 @@ mod tests {
             sessions: Vec::new(),
             at: sent,
             committed: zxid,
-            grants_margin: true,
         };
         for heartbeat in [
             Message::Ping { round: 1, sent },

@@ -28,8 +28,6 @@ pub(super) enum FrameKind {
 pub(super) struct Gate {
     /// The time of the current step.
     pub now: Mono,
-    /// See [`LeaderReply::Touched`](crate::service::forwarding::LeaderReply::Touched).
-    pub has_margin: bool,
     /// The time of the last activity report that a leader has confirmed.
     pub confirmed_at: Mono,
     /// The connections whose output is held, each with the strictest kind among its frames.
@@ -38,7 +36,7 @@ pub(super) struct Gate {
 
 impl Gate {
     fn admits(&self, lease: &SessionLease, kind: FrameKind) -> bool {
-        let until = lease.sendable_until(self.has_margin);
+        let until = lease.sendable_until();
         // Only a confirmed report proves silence. A server that resumes after a pause applies
         // transactions before it has read the pings that arrived in the meantime.
         let is_silent = !lease.has_unconfirmed_activity() && self.confirmed_at > until;

@@ -145,8 +145,6 @@ pub struct Cluster {
     pub inbox: BTreeMap<ConnId, VecDeque<Bytes>>,
     /// The frames of the connections whose output is held.
     held: BTreeMap<ConnId, VecDeque<Bytes>>,
-    /// Changes each message between servers, for example to that of an earlier release.
-    pub rewrite: fn(Bytes) -> Bytes,
     /// The largest number of frames that a server has sent to clients in one step.
     pub responses_per_step_max: usize,
     /// All events of the servers.
@@ -192,7 +190,6 @@ impl Cluster {
             client_ip: IpAddr::from([10, 0, 0, 9]),
             inbox: BTreeMap::new(),
             held: BTreeMap::new(),
-            rewrite: |message| message,
             responses_per_step_max: 0,
             events: Vec::new(),
             keep_events: true,
@@ -469,7 +466,6 @@ impl Cluster {
                 }
                 Output::Dial { link, to, kind, .. } => self.dial(id, link, to, kind),
                 Output::LinkSend { link, message } => {
-                    let message = (self.rewrite)(message);
                     let length = message.len();
                     assert!(length <= PEER_FRAME_BYTES_MAX, "{length} bytes to a server");
                     if let Some((peer, link)) = self.links.get(&(id, link)).copied() {
