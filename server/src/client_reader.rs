@@ -265,15 +265,15 @@ mod tests {
         assert!(connection.send(&[]).await.is_pending());
         assert_eq!(pool.usage()[Use::Requests], 0);
 
-        let mut watches = pool.charge(Use::Watches);
-        watches.set(pool.size());
+        let mut others = pool.charge(Use::Responses);
+        others.set(pool.size());
         let waits = connection.send(&frame[5000..]).await;
         assert!(matches!(waits, Poll::Ready(Received::NeedsMemory(bytes)) if bytes == frame.len()));
         assert!(connection.send(&[]).await.is_pending());
         connection.control.grant(pool.charge(Use::Requests));
         let received = connection.send(&[]).await;
         assert!(matches!(&received, Poll::Ready(Received::Frames(it)) if it.bytes == frame));
-        drop((received, watches));
+        drop((received, others));
         assert_eq!(pool.usage().total(), 0);
     }
 

@@ -1,9 +1,9 @@
 //! The memory pool, to which a server charges its queues, buffers and watches.
 //!
 //! Requests and responses can wait, so their owners ask for [`Account::room`] before they allocate.
-//! Watches, their events and replication cannot wait. They have caps of their own, and whatever they
-//! take reduces the room of the others. A quarter of the pool is the floor of replication, which
-//! clients never get.
+//! Replication cannot wait, and whatever it takes reduces their room. A quarter of the pool is its
+//! floor, which clients never get. Watches and their events are recorded here, but have a cap of their
+//! own and take no room, because a client may keep its watches forever.
 //!
 //! The state machine shares the pool with the tasks that read and write its sockets. They run on one
 //! thread, so the simulator replays their charges in the same order.
@@ -219,7 +219,7 @@ impl MemoryPool {
         largest.map(|(address, usage)| (*address, *usage))
     }
 
-    /// True if the uses that cannot wait have grown far beyond what the clients' buffers had left. The
+    /// True if what cannot wait, such as reads that a write overtakes, has far exceeded the pool. The
     /// part of an overdraft that only a raised `jute.maxbuffer` permits does not count.
     pub fn is_overdrawn(&self) -> bool {
         let held_bytes =
@@ -251,8 +251,8 @@ impl MemoryPool {
     /// The bytes that are not available to clients. The overdraft does not count, because one slow
     /// reader of a huge response would otherwise stop all others.
     fn committed_bytes(&self, all: &Usage) -> usize {
-        let unused_floor = self.floor_bytes().saturating_sub(all[Use::Replication]);
-        all.total() - all[Use::History] - all[Use::Overdraft] + unused_floor
+        let clients = all.inbound() + all[Use::Spills] + all[Use::Responses];
+        clients + all[Use::Replication].max(self.floor_bytes())
     }
 
     /// Requests have a cap, because a longer queue would not be served faster. It includes the
@@ -360,6 +360,14 @@ impl Account {
             pool.size() / 2
         };
         pool.usage().inbound() - self.usage().inbound() < bytes_max
+    }
+
+    /// True if the connection may add a request to those that are pending. The first bytes of its
+    /// address suffice, because a client without a pipeline is slow but never waits for memory, so
+    /// the holders of a full pool would not be evicted.
+    pub fn may_pipeline(&self) -> bool {
+        self.has_ample_room(Use::Requests)
+            || self.pool.first_room(Use::Requests, &self.address_usage()) > 0
     }
 
     /// Limits output that is produced without asking first. Small responses always fit.
@@ -489,6 +497,16 @@ mod tests {
             let pool = MemoryPool::new(96 * MIB);
             let _charges = fill(&pool, purpose);
             assert!(account(&pool, 0, 1).room(Use::Responses) > 4 * MIB);
+        }
+    }
+
+    #[test]
+    fn watches_and_events_take_no_room() {
+        for purpose in [Use::Watches, Use::Events] {
+            let pool = MemoryPool::new(96 * MIB);
+            let mut charge = pool.charge(purpose);
+            charge.set(54 * MIB);
+            assert_eq!(pool.free_bytes(), 72 * MIB);
         }
     }
 

@@ -417,16 +417,17 @@ fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
     c.run(2000);
     let leader = c.leader().expect("a leader");
     let follower = c.others(leader)[0];
-    let conns = [(); 2].map(|()| c.connect(follower).0);
+    let conns = [(); 3].map(|()| c.connect(follower).0);
     c.pause(leader);
     let mut others = c.server(follower).clients().memory().charge(Use::Requests);
     others.set(limits.budget_bytes);
-    for (conn, bytes) in conns.into_iter().zip([300_000, 10]) {
+    // The second request uses up the first MiB of the address.
+    for (conn, bytes) in conns.into_iter().zip([300_000, 300_000, 10]) {
         c.send(follower, conn, 1, &create_node(&"/n".repeat(bytes)));
     }
     c.run_until_idle();
     let paused = c.server(follower).clients().conns().map(|conn| conn.paused);
-    assert_eq!(paused.collect::<Vec<_>>(), [true, false]);
+    assert_eq!(paused.collect::<Vec<_>>(), [false, true, false]);
 }
 
 #[test]

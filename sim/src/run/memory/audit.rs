@@ -140,10 +140,10 @@ impl MemoryCount {
     }
 
     /// The history yields to clients, but a quarter of the pool is reserved for replication.
+    /// Watches and events have only their own cap.
     pub(super) fn free_bytes(&self, all: &Usage) -> usize {
         let size = self.allowances.pool_bytes;
-        let clients =
-            input_charge(all) + all[Use::Responses] + all[Use::Watches] + all[Use::Events];
+        let clients = input_charge(all) + all[Use::Responses];
         size.saturating_sub(clients + all[Use::Replication].max(size / 4))
     }
 
