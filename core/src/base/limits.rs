@@ -376,6 +376,13 @@ pub const QUOTA_DEPTH_MAX: usize = 32;
 /// Maximum number of entries in an ACL.
 pub const ACL_ENTRIES_MAX: usize = 1000;
 
+/// Maximum number of entries that a pending request keeps of an ACL. An ACL with this many distinct
+/// entries is too long even if each `auth` entry turns out to repeat another entry.
+pub const PENDING_ACL_ENTRIES_MAX: usize = 2 * ACL_ENTRIES_MAX + 1;
+
+/// The memory that a decoded ACL entry takes in addition to its text, in bytes.
+pub const DECODED_ACL_ENTRY_BYTES: usize = 128;
+
 /// Maximum number of unacknowledged snapshot chunks in flight to a learner.
 pub const SNAPSHOT_CHUNKS_MAX: u32 = 8;
 

@@ -1,9 +1,8 @@
 //! The requests that wait at a saturated leader.
 
 use super::forwarding::ForwardedRequest;
+use super::request_memory::write_overhead_bytes;
 use crate::base::ServerId;
-use crate::base::limits::MULTI_OP_BYTES;
-use crate::proto::WriteRequest;
 use std::collections::VecDeque;
 
 /// A request, and the server that forwarded it.
@@ -65,10 +64,7 @@ impl Backlog {
         if let ForwardedRequest::Write(write) = request
             && *origin != self.me
         {
-            bytes += size_of_val(&**write) + write.bytes;
-            if let WriteRequest::Multi(ops) = &write.request {
-                bytes += ops.len() * MULTI_OP_BYTES;
-            }
+            bytes += size_of_val(&**write) + write.bytes + write_overhead_bytes(&write.request);
         }
         bytes
     }

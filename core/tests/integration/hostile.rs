@@ -431,6 +431,29 @@ fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
 }
 
 #[test]
+fn a_pending_acl_is_bounded_and_counts_with_its_decoded_size() {
+    let acl = Vec::from_iter((0..10_000).map(|perms| Acl::new(perms, Id::anyone())));
+    for request in [
+        create_with("/a", acl.clone()),
+        Request::set_acl("/", acl.clone(), -1),
+        WriteRequest::Multi(vec![MultiOp::Create(create("/a", acl))]).into(),
+    ] {
+        let (mut c, leader) = Cluster::with_leader(3);
+        let follower = c.others(leader)[0];
+        let (conn, ..) = c.connect(follower);
+        c.ask(follower, conn, 1, &request);
+        assert_eq!(exceeded(&c), [Limit::AclEntries]);
+
+        c.pause(leader);
+        c.send(follower, conn, 2, &request);
+        c.run_until_idle();
+        let charge = c.server(follower).clients().memory().usage()[Use::Requests];
+        let overhead = charge.saturating_sub(request.frame(2).len());
+        assert!((200_000..300_000).contains(&overhead), "{overhead}");
+    }
+}
+
+#[test]
 fn a_list_of_paths_counts_with_its_decoded_size() {
     let (mut c, leader) = Cluster::with_leader(3);
     let follower = c.others(leader)[0];

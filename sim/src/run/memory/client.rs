@@ -3,9 +3,12 @@
 
 use super::{Allowances, KEPT_OUTPUT_BYTES};
 use gamekeeper_core::base::ConnId;
+use gamekeeper_core::base::limits::ACL_ENTRIES_MAX;
 use gamekeeper_core::base::memory::{Account, Usage, Use};
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{DecodeError, OpCode, ReplyHeader, Request, RequestHeader, xid};
+use gamekeeper_core::proto::{
+    Acl, DecodeError, OpCode, ReplyHeader, Request, RequestHeader, WriteRequest, xid,
+};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -16,8 +19,40 @@ const PING_BYTES: usize = 12;
 const OVERHEAD_BYTES: usize = 768;
 /// Decoding may multiply the size of a list of operations or paths by this much.
 const LIST_FACTOR: usize = 24;
+/// The most that a decoded ACL entry may cost in addition to its text.
+const ACL_ENTRY_BYTES: usize = 160;
 /// The unused space at both ends of a spill.
 const SPILL_SLACK_BYTES: usize = 32 << 10;
+
+fn is_list(op: OpCode) -> bool {
+    use OpCode::{Multi, MultiRead, SetWatches, SetWatches2};
+    matches!(op, Multi | MultiRead | SetWatches | SetWatches2)
+}
+
+fn has_acl(op: OpCode) -> bool {
+    use OpCode::{Create, Create2, CreateContainer, CreateTtl, SetAcl};
+    matches!(op, Create | Create2 | CreateContainer | CreateTtl | SetAcl)
+}
+
+/// The bounds of the memory that the ACL of a create or `setACL` takes in addition to its text.
+fn acl_bytes(op: Option<OpCode>, body: &[u8]) -> RangeInclusive<usize> {
+    let request = op
+        .filter(|op| has_acl(*op))
+        .and_then(|op| Request::decode(op.to_wire(), body).ok());
+    let acl = match request {
+        Some(Request::Write(WriteRequest::Create(create))) => create.acl,
+        Some(Request::Write(WriteRequest::SetAcl(set))) => set.acl,
+        _ => None,
+    };
+    let entries = acl.map_or(0, |acl| acl.len());
+    // The server may shorten an ACL that exceeds the limit.
+    let kept = if entries > ACL_ENTRIES_MAX {
+        0
+    } else {
+        entries
+    };
+    kept * size_of::<Acl>()..=entries.min(2 * ACL_ENTRIES_MAX) * ACL_ENTRY_BYTES
+}
 
 /// The frame that is being read from a socket.
 #[derive(Default)]
@@ -194,7 +229,7 @@ impl Client {
         if !std::mem::replace(&mut self.has_connect_request, true) {
             return;
         }
-        let Ok((header, _)) = RequestHeader::split(frame) else {
+        let Ok((header, body)) = RequestHeader::split(frame) else {
             return;
         };
         let op = OpCode::from_wire(header.op);
@@ -206,12 +241,20 @@ impl Client {
             _ => {}
         }
         let sets_watches = matches!(op, Some(OpCode::SetWatches | OpCode::SetWatches2));
-        let is_list = sets_watches || matches!(op, Some(OpCode::Multi | OpCode::MultiRead));
-        let factor = if is_list { LIST_FACTOR } else { 1 };
+        let factor = if op.is_some_and(is_list) {
+            LIST_FACTOR
+        } else {
+            1
+        };
+        let acl = acl_bytes(op, body);
         self.pending.push_back(Pending {
             xid: header.xid,
-            bytes_min: if self.is_ending { 0 } else { frame.len() },
-            bytes_max: factor * frame.len() + self.credential_bytes + OVERHEAD_BYTES,
+            bytes_min: if self.is_ending {
+                0
+            } else {
+                frame.len() + acl.start()
+            },
+            bytes_max: factor * frame.len() + acl.end() + self.credential_bytes + OVERHEAD_BYTES,
             sets_watches,
         });
         self.is_ending |= op == Some(OpCode::CloseSession)
