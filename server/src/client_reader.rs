@@ -1,15 +1,16 @@
 //! Reads a client's frames into memory that is charged to the pool first.
 //!
 //! Every connection has a small buffer, which grows only while the pool has ample room. Complete
-//! frames are copied out of it, so they retain nothing else. A frame that does not fit *reserves* a
-//! buffer of its own length. It does so only once the small buffer is full, so a bare header reserves
-//! nothing. Under pressure, the driver grants the reservations in the order of their arrival.
+//! frames are copied out of it, so they retain nothing else. A frame that does not fit *reserves*
+//! a buffer of its own length, and what decoding may add. It does so only once the small buffer is
+//! full, so a bare header reserves nothing. Under pressure, the driver grants the reservations in the
+//! order of their arrival.
 
 use crate::config::HostConfig;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::shared::ReadEnd;
 use crate::spill::{Spill, SpillStop};
-use crate::wire::{ClientFraming, FrameError};
+use crate::wire::{ClientFraming, FrameError, FrameSize};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::mem::replace;
@@ -26,8 +27,8 @@ pub(crate) struct Frames {
 
 pub(crate) enum Received {
     Frames(Frames),
-    /// The next frame waits until the driver grants it this many bytes.
-    NeedsMemory(usize),
+    /// The next frame waits until the driver grants its reservation.
+    NeedsMemory(FrameSize),
     /// The bytes were only spilled. The task must yield before it reads more.
     Spilled,
 }
@@ -81,9 +82,11 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
             let frame_bytes = self.next?;
             match ready!(self.permit.poll_action(cx, self.ahead_bytes_max())) {
                 ReadAction::Read if self.is_full() => {
-                    if !self.try_reserve(frame_bytes) {
+                    let size =
+                        FrameSize::new(&self.buffer, frame_bytes, self.account.pool().size());
+                    if !self.try_reserve(size) {
                         self.permit.await_grant();
-                        return Poll::Ready(Ok(Received::NeedsMemory(frame_bytes)));
+                        return Poll::Ready(Ok(Received::NeedsMemory(size)));
                     }
                 }
                 ReadAction::Read => {
@@ -121,17 +124,26 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         }
     }
 
-    fn try_reserve(&mut self, frame_bytes: usize) -> bool {
+    /// True if the pool allows a larger buffer. Such buffers get only a small part of it, because the
+    /// frames that fit into them are decoded without a reservation.
+    fn has_room_to_grow(&self) -> bool {
+        let pool = self.account.pool();
+        self.account.has_ample_room(Use::ReadAhead)
+            && pool.usage()[Use::ReadAhead] < pool.size() / 32
+    }
+
+    fn try_reserve(&mut self, size: FrameSize) -> bool {
         let has_room = !self.account.pool().is_under_pressure()
-            && self.account.room(Use::Requests) >= frame_bytes;
+            && self.account.room(Use::Requests) >= size.bytes;
         if has_room {
-            self.reserve(self.account.charge(Use::Requests), frame_bytes);
+            let mut charge = self.account.charge(Use::Requests);
+            charge.set(size.reserved_bytes);
+            self.reserve(charge, size.bytes);
         }
         has_room
     }
 
-    fn reserve(&mut self, mut charge: Charge, frame_bytes: usize) {
-        charge.set(frame_bytes);
+    fn reserve(&mut self, charge: Charge, frame_bytes: usize) {
         self.reservation = Some(charge);
         self.read_ahead.set(0);
         self.reallocate(frame_bytes);
@@ -193,7 +205,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         let grows = self.is_full()
             && self.buffer.capacity() < self.buffer_bytes_max
             && self.is_next_short()
-            && self.account.has_ample_room(Use::ReadAhead);
+            && self.has_room_to_grow();
         let bytes = Bytes::copy_from_slice(&self.buffer[..found.whole]);
         self.buffer.drain(..found.whole);
         if grows {
@@ -213,6 +225,7 @@ mod tests {
     use crate::wire::put_client_frame;
     use gamekeeper_core::base::memory::MemoryPool;
     use gamekeeper_core::base::{ConnId, ServerId};
+    use gamekeeper_core::proto::OpCode;
     use std::task::Waker;
     use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 
@@ -268,13 +281,34 @@ mod tests {
         let mut others = pool.charge(Use::Responses);
         others.set(pool.size());
         let waits = connection.send(&frame[5000..]).await;
-        assert!(matches!(waits, Poll::Ready(Received::NeedsMemory(bytes)) if bytes == frame.len()));
+        assert!(matches!(waits, Poll::Ready(Received::NeedsMemory(it)) if it.bytes == frame.len()));
         assert!(connection.send(&[]).await.is_pending());
         connection.control.grant(pool.charge(Use::Requests));
         let received = connection.send(&[]).await;
         assert!(matches!(&received, Poll::Ready(Received::Frames(it)) if it.bytes == frame));
         drop((received, others));
         assert_eq!(pool.usage().total(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_frame_reserves_what_its_opcode_may_need_once_other_buffers_have_grown() {
+        let pool = MemoryPool::new(32 << 20);
+        let mut others = pool.charge(Use::ReadAhead);
+        others.set(1 << 20);
+        for (op, frame_kib, reserved_kib) in [
+            (OpCode::SetData, 16, 16),
+            (OpCode::SetWatches, 16, 160),
+            (OpCode::Create, 16, 160),
+            (OpCode::Create, 1000, 1000),
+            (OpCode::Multi, 500, 5000),
+            (OpCode::Multi, 1000, 8192),
+        ] {
+            let mut frame = frame(frame_kib << 10);
+            frame[8..12].copy_from_slice(&op.to_wire().to_be_bytes());
+            let mut connection = Connection::new(&pool);
+            let _received = connection.send(&frame[..5000]).await;
+            assert_eq!(pool.usage()[Use::Requests] >> 10, reserved_kib, "{op:?}");
+        }
     }
 
     #[tokio::test]

@@ -417,11 +417,6 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let input = if client.take_ping() {
                 bytes += PING_BYTES;
                 Input::ClientPing { conn }
-            } else if client.must_delay_decoding() {
-                if !mem::replace(&mut client.awaits_decoding, true) {
-                    self.awaiting_memory.push(conn, Need::Decoding);
-                }
-                break;
             } else if let Some((frame, received)) = client.next_frame() {
                 bytes += frame.len();
                 Input::ClientFrame {
@@ -487,13 +482,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 return false;
             };
             match waiter.need {
-                Need::Frame(bytes) => !self.awaiting_memory.grant_frame(client, bytes),
-                Need::Decoding if client.must_delay_decoding() => true,
-                Need::Decoding => {
-                    client.awaits_decoding = false;
-                    self.schedule_client(waiter.conn);
-                    false
-                }
+                Need::Frame(size) => !self.awaiting_memory.grant_frame(client, size),
                 Need::Response(_) if now.mono >= round_ends => true,
                 Need::Response(bytes) => {
                     let Some(capacity) = self.awaiting_memory.grant_response(client, bytes) else {
@@ -645,8 +634,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 frames,
                 received,
             } => self.client_frames(now, conn, frames, received),
-            IoEvent::ClientNeedsMemory { conn, bytes } => {
-                self.awaiting_memory.push(conn, Need::Frame(bytes))
+            IoEvent::ClientNeedsMemory { conn, size } => {
+                self.awaiting_memory.push(conn, Need::Frame(size))
             }
             IoEvent::ClientGone { conn, end } => {
                 let Some(client) = self.clients.get_mut(&conn) else {

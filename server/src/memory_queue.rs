@@ -6,6 +6,7 @@
 
 use crate::client_socket::ClientSocket;
 use crate::slowness::REVIEW_MS;
+use crate::wire::FrameSize;
 use gamekeeper_core::base::limits::SMALL_RESPONSE_BYTES;
 use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
 use gamekeeper_core::base::{ConnId, Limit, Mono};
@@ -24,17 +25,15 @@ const RENEWED_REVIEWS_MAX: u64 = 40_000 / REVIEW_MS;
 /// What a client waits for, with its size in bytes.
 #[derive(Clone, Copy)]
 pub(crate) enum Need {
-    Frame(usize),
-    /// See [`ClientSocket::must_delay_decoding`].
-    Decoding,
+    Frame(FrameSize),
     Response(usize),
 }
 
 impl Need {
     fn bytes(self) -> usize {
         match self {
-            Need::Frame(bytes) | Need::Response(bytes) => bytes,
-            Need::Decoding => 1,
+            Need::Frame(size) => size.bytes,
+            Need::Response(bytes) => bytes,
         }
     }
 
@@ -43,7 +42,7 @@ impl Need {
         client.buffer.backlog() == 0
             && match self {
                 Need::Frame(_) => !client.paused && !client.needs_capacity && !client.has_input(),
-                Need::Decoding | Need::Response(_) => true,
+                Need::Response(_) => true,
             }
     }
 }
@@ -171,18 +170,20 @@ impl MemoryQueue {
     pub(crate) fn grant_frame<W: AsyncWrite + Unpin>(
         &mut self,
         client: &mut ClientSocket<W>,
-        bytes: usize,
+        size: FrameSize,
     ) -> bool {
-        self.overdrawing
-            .take_if(|account| account.usage()[Use::Requests] == 0);
-        if client.account.room(Use::Requests) < bytes {
-            if self.overdrawing.is_some() || !Need::Frame(bytes).is_due(client) {
+        // A connection with a steady pipeline always has requests, long after its overdraft.
+        self.overdrawing.take_if(|account| {
+            account.usage()[Use::Requests] == 0 || !self.pool.is_under_pressure()
+        });
+        if client.account.room(Use::Requests) < size.bytes {
+            if self.overdrawing.is_some() || !Need::Frame(size).is_due(client) {
                 return false;
             }
             self.overdrawing = Some(client.account.clone());
         }
         let mut charge = client.account.charge(Use::Requests);
-        charge.set(bytes);
+        charge.set(size.reserved_bytes);
         client.buffer.control().grant(charge);
         client.input_pace.record_grant();
         true

@@ -138,7 +138,7 @@ pub(crate) async fn read_client<R: Runtime>(
                 frames,
                 received: shared.runtime.now().mono,
             },
-            Ok(Received::NeedsMemory(bytes)) => IoEvent::ClientNeedsMemory { conn, bytes },
+            Ok(Received::NeedsMemory(size)) => IoEvent::ClientNeedsMemory { conn, size },
             Ok(Received::Spilled) => {
                 shared.runtime.yield_now().await;
                 continue;

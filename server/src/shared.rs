@@ -8,7 +8,7 @@ use crate::log::LinkLog;
 use crate::peer_auth::Failures;
 use crate::read_control::ReadControl;
 use crate::records::RecordCipher;
-use crate::wire::FrameError;
+use crate::wire::{FrameError, FrameSize};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{Addresses, ConnId, LinkId, Mono, ServerId};
@@ -34,8 +34,8 @@ pub(crate) enum IoEvent<W> {
         /// `None` for a monitoring command that is served beyond the connection limit.
         slot: Option<Arc<ClientSlot>>,
     },
-    /// A client's next frame waits for this many bytes of memory.
-    ClientNeedsMemory { conn: ConnId, bytes: usize },
+    /// A client's next frame waits for memory.
+    ClientNeedsMemory { conn: ConnId, size: FrameSize },
     ClientFrames {
         conn: ConnId,
         frames: Frames,

@@ -346,22 +346,6 @@ impl Account {
         !self.pool.is_under_pressure() || self.room(purpose) >= self.pool.ample_bytes()
     }
 
-    /// False while the requests of other connections are far beyond their cap. That happens because a
-    /// decoded list of paths or ACL entries takes up to ten times as much memory as its frame.
-    pub fn may_decode(&self) -> bool {
-        let pool = &self.pool;
-        if !pool.is_under_pressure() {
-            return true;
-        }
-        // An address that holds little stops later, so that a single other address cannot stop it.
-        let bytes_max = if self.address_usage().inbound() <= pool.ample_bytes() {
-            pool.size() / 3 * 2
-        } else {
-            pool.size() / 2
-        };
-        pool.usage().inbound() - self.usage().inbound() < bytes_max
-    }
-
     /// True if the connection may add a request to those that are pending. The first bytes of its
     /// address suffice, because a client without a pipeline is slow but never waits for memory, so
     /// the holders of a full pool would not be evicted.

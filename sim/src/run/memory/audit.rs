@@ -151,7 +151,7 @@ impl MemoryCount {
     fn has_room(&self, all: &Usage, need: Need) -> bool {
         let margin = self.allowances.pool_bytes / 5;
         match need {
-            Need::Decoding => all[Use::ReadAhead] + all[Use::Requests] <= self.request_cap(),
+            Need::Decoding => true,
             Need::Response(bytes) => bytes + margin <= self.free_bytes(all),
             Need::Frame(bytes) => {
                 let requests = all[Use::ReadAhead] + all[Use::Requests];
@@ -161,16 +161,14 @@ impl MemoryCount {
         }
     }
 
-    /// The connections to which a lack of memory applies backpressure: those with unread output, or all
-    /// of them while the requests exceed their cap.
+    /// The connections to which a lack of memory applies backpressure: those with unread output.
     pub fn held_back(&self) -> impl Iterator<Item = ConnId> {
         let all = self.pool.usage();
-        let stops_all = !self.has_room(&all, Need::Decoding);
         let stops_readers = all[Use::Overdraft] > 0
             || !self.has_room(&all, Need::Response(self.allowances.pool_bytes / 32));
         self.clients
             .values()
-            .filter(move |it| stops_all || stops_readers && it.unsent_bytes > 0)
+            .filter(move |it| stops_readers && it.unsent_bytes > 0)
             .filter_map(|it| Some(it.opened.as_ref()?.conn))
     }
 
@@ -180,12 +178,14 @@ impl MemoryCount {
     }
 
     fn check_waits(&mut self, all: &Usage) {
+        // No request exceeds a pool that has room for the longest ordinary frame.
+        let is_within_pool = all[Use::Requests] == 0
+            || self.has_room(all, Need::Frame(self.allowances.pool_bytes / 32));
         let mut needless = Vec::new();
         for (socket, client) in &self.clients {
             let Some(need) = client.need() else { continue };
             let (probe, may_overdraw) = match need {
-                Need::Decoding => (MemoryProbe::FrameWaits, false),
-                Need::Frame(_) => (MemoryProbe::FrameWaits, all[Use::Requests] == 0),
+                Need::Decoding | Need::Frame(_) => (MemoryProbe::FrameWaits, is_within_pool),
                 Need::Response(bytes) => (
                     MemoryProbe::ResponseWaits,
                     all[Use::Overdraft] == 0 && bytes <= OVERDRAFT_BYTES,

@@ -14,11 +14,15 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 const LENGTH_BYTES: usize = 4;
+/// The length, the xid and the opcode.
+const HEADER_BYTES: usize = 12;
 const PING_BYTES: usize = 12;
 /// The most that a queued frame may cost in addition to its content.
 const OVERHEAD_BYTES: usize = 768;
 /// Decoding may multiply the size of a list of operations or paths by this much.
 const LIST_FACTOR: usize = 24;
+/// The factor for a list of the shortest paths, which every list must reserve.
+const RESERVED_FACTOR: usize = 8;
 /// The most that a decoded ACL entry may cost in addition to its text.
 const ACL_ENTRY_BYTES: usize = 160;
 /// The unused space at both ends of a spill.
@@ -54,10 +58,39 @@ fn acl_bytes(op: Option<OpCode>, body: &[u8]) -> RangeInclusive<usize> {
     kept * size_of::<Acl>()..=entries.min(2 * ACL_ENTRIES_MAX) * ACL_ENTRY_BYTES
 }
 
+/// A frame's length with its header, and its operation if that is known.
+#[derive(Clone, Copy)]
+pub struct Frame {
+    bytes: usize,
+    op: Option<OpCode>,
+}
+
+impl Frame {
+    /// The least that a reservation for this frame must charge.
+    pub fn reserved_bytes_min(self, pool_bytes: usize) -> usize {
+        let factor = if self.op.is_some_and(is_list) {
+            RESERVED_FACTOR
+        } else {
+            1
+        };
+        (factor * self.bytes).min(pool_bytes / 4).max(self.bytes)
+    }
+
+    /// The most that may be reserved for decoding this frame.
+    fn growth_bytes_max(self, allowances: &Allowances) -> usize {
+        let may_grow = self.op.is_some_and(|op| is_list(op) || has_acl(op));
+        if may_grow && self.bytes > allowances.buffer_bytes_min {
+            (LIST_FACTOR * self.bytes).min(allowances.pool_bytes / 4)
+        } else {
+            0
+        }
+    }
+}
+
 /// The frame that is being read from a socket.
 #[derive(Default)]
 pub struct PartialFrame {
-    header: [u8; LENGTH_BYTES],
+    header: [u8; HEADER_BYTES],
     pub received_bytes: usize,
 }
 
@@ -67,7 +100,19 @@ impl PartialFrame {
         if self.received_bytes < LENGTH_BYTES {
             LENGTH_BYTES
         } else {
-            LENGTH_BYTES + u32::from_be_bytes(self.header) as usize
+            LENGTH_BYTES + u32::from_be_bytes(self.field(0)) as usize
+        }
+    }
+
+    fn field(&self, index: usize) -> [u8; 4] {
+        self.header.as_chunks().0[index]
+    }
+
+    pub fn describe(&self) -> Frame {
+        let op = OpCode::from_wire(i32::from_be_bytes(self.field(2)));
+        Frame {
+            bytes: self.bytes(),
+            op: op.filter(|_| self.received_bytes >= HEADER_BYTES),
         }
     }
 
@@ -75,17 +120,18 @@ impl PartialFrame {
         self.bytes() - self.received_bytes
     }
 
-    /// Consumes the next bytes of the stream, and returns the lengths of the frames that they complete.
-    fn advance(&mut self, mut data: &[u8]) -> Vec<usize> {
+    /// Consumes the next bytes of the stream, and returns the frames that they complete.
+    fn advance(&mut self, mut data: &[u8]) -> Vec<Frame> {
         let mut frames = Vec::new();
         while !data.is_empty() {
             let (part, rest) = data.split_at(self.missing_bytes().min(data.len()));
-            if self.received_bytes < LENGTH_BYTES {
-                self.header[self.received_bytes..][..part.len()].copy_from_slice(part);
+            for (to, from) in self.header.iter_mut().skip(self.received_bytes).zip(part) {
+                *to = *from;
             }
             self.received_bytes += part.len();
             if self.missing_bytes() == 0 {
-                frames.push(std::mem::take(&mut self.received_bytes));
+                frames.push(self.describe());
+                self.received_bytes = 0;
             }
             data = rest;
         }
@@ -112,6 +158,7 @@ pub struct Opened {
 pub enum Need {
     #[strum(to_string = "a request of {0} bytes")]
     Frame(usize),
+    /// A complete frame, which has no reason to wait.
     #[strum(to_string = "a decoded request")]
     Decoding,
     #[strum(to_string = "a response of {0} bytes")]
@@ -139,9 +186,9 @@ pub(super) struct Client {
     pub is_drained: bool,
     /// The most that the read buffer is known to have held.
     buffer_bytes: usize,
-    /// The input that the state machine has not received, and the lengths of its complete frames.
+    /// The input that the state machine has not received, and its complete frames.
     unhandled_bytes: usize,
-    pub unhandled_frames: VecDeque<usize>,
+    pub unhandled_frames: VecDeque<Frame>,
 
     has_connect_request: bool,
     has_connect_response: bool,
@@ -215,7 +262,7 @@ impl Client {
         if let Some(at) = self
             .unhandled_frames
             .iter()
-            .position(|it| *it == PING_BYTES)
+            .position(|it| it.bytes == PING_BYTES)
         {
             self.unhandled_frames.remove(at);
         }
@@ -299,7 +346,7 @@ impl Client {
         // A frame that was spilled still needs a buffer.
         let has_spill = self.usage()[Use::Spills] > 0;
         match self.unhandled_frames.front() {
-            Some(bytes) if has_spill => Some(Need::Frame(*bytes)),
+            Some(frame) if has_spill => Some(Need::Frame(frame.bytes)),
             Some(_) => Some(Need::Decoding),
             None => (has_spill || !self.is_drained).then(|| Need::Frame(self.frame.bytes())),
         }
@@ -323,6 +370,10 @@ impl Client {
             most += 5 * self.buffer_bytes;
             if self.frame.received_bytes >= allowances.buffer_bytes_min {
                 most += self.frame.missing_bytes();
+                most += self.frame.describe().growth_bytes_max(allowances);
+            }
+            for frame in &self.unhandled_frames {
+                most += frame.growth_bytes_max(allowances);
             }
             if self.was_full {
                 most += SPILL_SLACK_BYTES + 3 * allowances.buffer_bytes_max;

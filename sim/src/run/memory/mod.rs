@@ -320,6 +320,7 @@ impl MemoryCount {
         let is_reserved =
             space == client.frame.missing_bytes() && allocated > self.allowances.buffer_bytes_max;
         client.is_reserved = is_reserved;
+        let frame = client.frame.describe();
         client.record_read(space, data);
         self.request_bytes_max = self.request_bytes_max.max(allocated);
         let client = &self.clients[&socket];
@@ -328,7 +329,12 @@ impl MemoryCount {
         }
         let usage = client.usage();
         let uncharged = self.allowances.buffer_bytes_min + self.allowances.rounding_bytes;
-        let bounds = allocated.saturating_sub(uncharged)..=usize::MAX;
+        let needed = if is_reserved && usage[Use::Spills] == 0 {
+            frame.reserved_bytes_min(self.allowances.pool_bytes)
+        } else {
+            allocated
+        };
+        let bounds = needed.saturating_sub(uncharged)..=usize::MAX;
         self.check_charge(input_charge(&usage), bounds, || {
             format!("the read buffer of {}", client.name())
         });
