@@ -20,7 +20,7 @@ from kazoo.client import KazooClient
 
 from . import test_waits as wire
 from .test_changes import Server
-from .test_load import BATCH, PING, ROOT, WATCH_ROOT, Session, error_of, read
+from .test_load import BATCH, CREATE, HERE, PING, ROOT, WATCH_ROOT, Session, error_of, metric, read
 
 pytestmark = pytest.mark.nightly
 
@@ -28,6 +28,9 @@ CGROUPS = pathlib.Path("/sys/fs/cgroup")
 IDS = (1, 2, 3)
 PORT = 23700
 LIMIT_BYTES = 256 << 20
+# Leaves space for socket buffers, which only cgroup v2 counts.
+PEAK_BYTES_MAX = LIMIT_BYTES * 7 // 8
+INVALID_ACL = -114
 CLIENTS, WRITES, ZNODES = 32, 512, 8
 LARGE = bytes(900_000)
 READ_LARGE = read(wire.GET_DATA, "/large")
@@ -83,13 +86,12 @@ def connect(cleanup, server):
     return client
 
 
-def check_memory(servers):
+def check_memory(servers, bytes_max=PEAK_BYTES_MAX):
     assert [server.poll() for server in servers] == [None] * len(servers)
     statuses = [pathlib.Path(f"/proc/{server.pid}/status").read_text() for server in servers]
     peaks = [int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10 for status in statuses]
     print("peak RSS, MiB:", [peak >> 20 for peak in peaks])
-    # Leave space for socket buffers, which only cgroup v2 counts.
-    assert max(peaks) < LIMIT_BYTES * 7 // 8
+    assert max(peaks) < bytes_max
 
 
 @pytest.mark.parametrize("targets", [IDS, IDS[:1]], ids=["spread", "one_server"])
@@ -117,18 +119,31 @@ def test_pipelined_large_writes_stay_within_the_limit(binary, tmp_path, targets)
 
 
 @pytest.fixture
-def standalone(binary, tmp_path):
+def settings():
+    """Further lines for the configuration of `standalone`. A test overrides them with a parameter."""
+    return []
+
+
+@pytest.fixture
+def standalone(binary, tmp_path, settings):
     """Yields a standalone server that has the znode /large, and checks its peak memory after the test."""
     server = Server(tmp_path, 1, binary)
-    server.configure([], ["tickTime=2000", "maxClientCnxns=0", f"maxSessionTimeout={SESSION_MS}"])
+    server.configure([], ["tickTime=2000", "maxClientCnxns=0", f"maxSessionTimeout={SESSION_MS}", *settings])
+    shim = tmp_path / "slow_fsync.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", shim, HERE / "slow_fsync.c"], check=True)
+    environment = ["env", f"LD_PRELOAD={shim}", f"FSYNC_DELAY_FILE={server.directory / 'delay'}"]
     with contextlib.ExitStack() as cleanup:
-        server.start(confine(cleanup, server.number))
+        server.start(confine(cleanup, server.number) + environment)
         cleanup.callback(server.process.wait)
         cleanup.callback(server.process.kill)
         server.wait()
         Session(server).call(wire.creates(["/large"]), WRITE_LARGE)
         yield server
         check_memory([server.process])
+
+
+def delay_fsyncs(server, milliseconds):
+    (server.directory / "delay").write_bytes(bytes(milliseconds))
 
 
 def open_session(server, host=0):
@@ -185,6 +200,58 @@ def test_300_concurrent_large_writes_succeed(standalone):
     with ThreadPoolExecutor(len(writers)) as executor:
         for write in [executor.submit(writer.call, WRITE_LARGE) for writer in writers]:
             write.result()
+
+
+@pytest.mark.parametrize("settings", [["jute.maxbuffer=50000000"]], ids=["50MB"])
+@pytest.mark.parametrize("op", [wire.SET_DATA, wire.MULTI], ids=["setData", "multi"])
+def test_huge_incomplete_requests_delay_no_other_host(standalone, op):
+    sizes = [18_000_000, 49_900_000]
+    blockers = [open_session(standalone) for _ in sizes]
+    for blocker, size in zip(blockers, sizes):
+        # A reservation that is filled this far does not lapse.
+        blocker.socket.sendall(wire.request(op, bytes(size))[:17_900_000])
+    writer = open_session(standalone, host=1)
+    writer.call_each([wire.set_data("/large", bytes(5000)), wire.multi([(wire.SET_DATA, WRITE_LARGE[12:])])])
+    # A writer that had to wait would have caused an eviction.
+    assert metric(standalone, "memory_requests_bytes") > 67_000_000
+
+
+@pytest.mark.parametrize("hosts", [1, 4], ids=["one_address", "four_addresses"])
+def test_unread_responses_and_watches_stop_no_pipeline_of_another_host(standalone, hosts):
+    squatters = [open_session(standalone, host) for host in range(hosts)]
+    for squatter in squatters:
+        squatter.socket.settimeout(2)
+        with contextlib.suppress(TimeoutError):
+            squatter.socket.sendall(READ_LARGE * 10 + read(wire.EXISTS, "/" + "x" * 100_000) * 700)
+    watcher = open_session(standalone)
+    for number in range(10_000):
+        watcher.ask(wire.request(wire.EXISTS, wire.text(f"/{number:03000}") + b"\1"))
+    assert metric(standalone, "watch_bytes") > 30_000_000
+    delay_fsyncs(standalone, 20)
+    before = metric(standalone, "fsynctime_count")
+    open_session(standalone, hosts).call(*[wire.set_data("/large", bytes(5000))] * 400)
+    assert metric(standalone, "fsynctime_count") - before < 100
+
+
+@pytest.mark.parametrize(("entries", "requests"), [(70_000, 2), (1000, 50)], ids=["too_long", "longest"])
+def test_pending_acls_stay_within_the_budget(standalone, entries, requests):
+    id_bytes = wire.text("x") + wire.text("y")
+    acl = struct.pack(">i", entries) + b"".join(struct.pack(">i", perms) + id_bytes for perms in range(entries))
+    create = wire.request(CREATE, wire.create_body("/a", acl=acl))
+    writers = [open_session(standalone, number % 25) for number in range(50)]
+    # The requests stay pending during the first fsync.
+    delay_fsyncs(standalone, 8000)
+
+    def flood(writer):
+        writer.socket.sendall(create * requests)
+        return {error_of(writer.response()) for _ in range(requests)}
+
+    with ThreadPoolExecutor(len(writers)) as executor:
+        errors = executor.map(flood, writers)
+        time.sleep(4)
+        delay_fsyncs(standalone, 0)
+        assert set().union(*errors) == {INVALID_ACL}
+    check_memory([standalone.process], LIMIT_BYTES // 2)
 
 
 @pytest.mark.parametrize("sent_bytes", [4, 10_000, 800_000], ids=["header", "short_part", "long_part"])
