@@ -9,7 +9,6 @@ import contextlib
 import os
 import pathlib
 import re
-import socket
 import struct
 import subprocess
 import time
@@ -264,17 +263,18 @@ def test_incomplete_requests_block_no_writer(standalone, sent_bytes):
     open_session(standalone).call(WRITE_LARGE)
 
 
-def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone):
+@pytest.mark.parametrize("small_reads", [0, 12_000], ids=["queued_pings", "spilled_pings"])
+def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone, small_reads):
     reader = Session(standalone, timeout_ms=6_000)
-    # A small buffer lets the server see the reader's progress.
-    reader.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    # Fast reads make the kernel grow the receive buffer, which then hides slow progress from the server.
+    reader.call(*[READ_LARGE] * 40)
     reader.call(wire.creates(["/lock"], ephemeral=True))
     response_bytes = len(wire.frame(reader.ask(READ_LARGE)))
-    reader.socket.sendall(READ_LARGE * 20)
-    unread_bytes = response_bytes * 20
-    # Read 150 KB per second for three session timeouts.
+    reader.socket.sendall(READ_LARGE * 60 + read(wire.EXISTS, "/lock") * small_reads)
+    unread_bytes = response_bytes * 60
+    # Read 30 KB per second for three session timeouts.
     for _ in range(180):
-        unread_bytes -= len(reader.read(15_000))
+        unread_bytes -= len(reader.read(3_000))
         reader.socket.sendall(PING)
         time.sleep(0.1)
     reader.read(unread_bytes)

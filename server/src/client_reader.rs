@@ -6,6 +6,7 @@
 //! full, so a bare header reserves nothing. Under pressure, the driver grants the reservations in the
 //! order of their arrival.
 
+use crate::arrivals::Arrivals;
 use crate::config::HostConfig;
 use crate::read_control::{ReadAction, ReadPermit};
 use crate::shared::ReadEnd;
@@ -34,7 +35,7 @@ pub(crate) enum Received {
 }
 
 pub(crate) struct ClientReader<R> {
-    read: R,
+    read: Arrivals<R>,
     permit: ReadPermit,
     framing: ClientFraming,
     account: Account,
@@ -61,7 +62,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     ) -> ClientReader<R> {
         let (buffer_bytes_min, buffer_bytes_max) = config.read_buffer_bytes;
         ClientReader {
-            read,
+            read: Arrivals::new(read),
             permit,
             framing: ClientFraming {
                 bytes_max: config.client_frame_bytes_max,
@@ -96,15 +97,25 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
                     }
                 }
                 ReadAction::Reserve(charge) => self.reserve(charge, frame_bytes),
-                ReadAction::Spill => match ready!(self.spill.poll_fill(cx, &mut self.read)) {
-                    SpillStop::PoolFull => self.permit.stop_spilling(),
-                    SpillStop::TurnEnded => return Poll::Ready(Ok(Received::Spilled)),
-                },
+                ReadAction::Spill(limit) => {
+                    match ready!(self.spill.poll_fill(cx, &mut self.read, limit)) {
+                        SpillStop::PoolFull => {
+                            self.read.skip_waiting();
+                            self.permit.stop_spilling();
+                        }
+                        SpillStop::TurnEnded => return Poll::Ready(Ok(Received::Spilled)),
+                    }
+                }
                 ReadAction::Shrink if self.reservation.is_some() => {}
                 ReadAction::Shrink | ReadAction::Lapse => self.shrink(),
                 ReadAction::End => return Poll::Ready(Err(ReadEnd::ClosedLocally)),
             }
         }
+    }
+
+    /// See [`Arrivals::take_arrival`].
+    pub(crate) fn take_arrival(&mut self) -> bool {
+        self.read.take_arrival()
     }
 
     fn is_next_short(&self) -> bool {
@@ -222,6 +233,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
 mod tests {
     use super::*;
     use crate::read_control::{ReadControl, permit};
+    use crate::spill::SpillLimit;
     use crate::wire::put_client_frame;
     use gamekeeper_core::base::memory::MemoryPool;
     use gamekeeper_core::base::{ConnId, ServerId};
@@ -288,6 +300,47 @@ mod tests {
         assert!(matches!(&received, Poll::Ready(Received::Frames(it)) if it.bytes == frame));
         drop((received, others));
         assert_eq!(pool.usage().total(), 0);
+    }
+
+    /// Sends bytes, lets the reader take all that it may, and returns true if it reports an arrival.
+    async fn arrives(connection: &mut Connection, bytes: &[u8]) -> bool {
+        let _ = connection.send(bytes).await;
+        for _ in 0..4 {
+            let _ = connection.send(&[]).await;
+        }
+        connection.reader.take_arrival()
+    }
+
+    #[tokio::test]
+    async fn bytes_arrive_once_and_not_after_they_have_waited_for_memory() {
+        let pool = MemoryPool::new(512 << 10);
+        let mut others = pool.charge(Use::Responses);
+        others.set(pool.size());
+        let connection = &mut Connection::new(&pool);
+        let request = frame(1000);
+        assert!(arrives(connection, &request[..1]).await);
+        assert!(!arrives(connection, &[]).await);
+        assert!(arrives(connection, &request[1..]).await);
+        assert!(connection.control.is_stopped());
+
+        connection
+            .control
+            .set_spill_limit(Some(SpillLimit::Pool), true);
+        assert!(arrives(connection, &request.repeat(10)).await);
+        connection.control.handled(request.len());
+        assert!(connection.send(&[]).await.is_ready());
+        assert!(!arrives(connection, &[]).await, "the frames were spilled");
+
+        assert!(arrives(connection, &request.repeat(10)).await);
+        assert!(connection.control.is_stopped());
+        drop(others);
+        connection
+            .control
+            .set_spill_limit(Some(SpillLimit::Pool), true);
+        for _ in 0..2 {
+            assert!(!arrives(connection, &[]).await);
+        }
+        assert!(arrives(connection, &request).await);
     }
 
     #[tokio::test]

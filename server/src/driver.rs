@@ -258,6 +258,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if now.mono >= self.reclaim_at {
             self.reclaim_at = now.mono.plus_ms(RECLAIM_MS);
             self.reclaim_memory();
+            self.review_spills();
         }
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         for _ in 0..ROUNDS_MAX {
@@ -436,6 +437,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 self.fill_changes.insert(conn);
                 self.report_fill_changes(*now);
             }
+            self.report_arrival(*now, conn);
             self.schedule_client(conn);
             if self.end_client(*now, conn) {
                 *now = self.shared.runtime.now();
@@ -633,7 +635,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 conn,
                 frames,
                 received,
-            } => self.client_frames(now, conn, frames, received),
+                has_arrival,
+            } => self.client_frames(now, conn, frames, received, has_arrival),
+            IoEvent::ClientActive { conn } => {
+                if self.clients.contains_key(&conn) {
+                    self.step(now, Input::ClientActive { conn });
+                }
+            }
             IoEvent::ClientNeedsMemory { conn, size } => {
                 self.awaiting_memory.push(conn, Need::Frame(size))
             }
@@ -732,11 +740,19 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn client_frames(&mut self, now: Now, conn: ConnId, frames: Frames, received: Mono) {
+    fn client_frames(
+        &mut self,
+        now: Now,
+        conn: ConnId,
+        frames: Frames,
+        received: Mono,
+        has_arrival: bool,
+    ) {
         let Some(client) = self.clients.get_mut(&conn) else {
             return;
         };
         client.received(frames, received);
+        client.has_arrival |= has_arrival;
         if !mem::replace(&mut client.sent_frame, true)
             && let Some(subject) = R::subject(client.buffer.socket())
         {
@@ -744,6 +760,17 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.step(now, Input::ClientCertified { conn, subject });
         }
         self.schedule_client(conn);
+        self.report_arrival(now, conn);
+    }
+
+    /// Reports that frames have arrived, unless the client's next turn may still handle one.
+    fn report_arrival(&mut self, now: Now, conn: ConnId) {
+        if let Some(client) = self.clients.get_mut(&conn)
+            && !client.is_scheduled
+            && mem::take(&mut client.has_arrival)
+        {
+            self.step(now, Input::ClientActive { conn });
+        }
     }
 
     fn record_link_progress(&mut self) {

@@ -23,7 +23,8 @@
 //! | `shared` | state shared by a server's tasks, and their events for the driver |
 //! | `read_control` | lets the driver pause or end the reading of a connection |
 //! | `reader`, `client_reader` | turn received bytes into batches of frames |
-//! | `spill` | buffers the requests of a client that does not read while it writes |
+//! | `spill` | buffers the input of a client whose requests cannot be handled yet |
+//! | `arrivals` | notices the bytes that renew a client's session |
 //! | `accept`, `dial` | connection establishment |
 //! | `probe` | reads the status of peers for offline commands |
 //! | `port` | a listener that follows reconfigurations |
@@ -37,6 +38,7 @@
 //! | `driver` | the event loop that drives the state machine |
 
 mod accept;
+mod arrivals;
 mod client_reader;
 mod client_slots;
 mod client_socket;

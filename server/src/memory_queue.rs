@@ -250,8 +250,7 @@ impl MemoryQueue {
                 continue;
             };
             waiter.reviews += 1;
-            let is_frame = matches!(waiter.need, Need::Frame(_));
-            if (is_frame || client.has_input()) && waiter.reviews <= RENEWED_REVIEWS_MAX {
+            if client.buffer.control().is_stopped() && waiter.reviews <= RENEWED_REVIEWS_MAX {
                 review.renewed.push(waiter.conn);
             }
             if waiter.reviews <= DELAYED_REVIEWS || !waiter.need.is_due(client) {

@@ -4,6 +4,7 @@
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
+use crate::spill::SpillLimit;
 use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,8 +27,9 @@ struct ReadState {
     awaits_grant: bool,
     grant: Option<Charge>,
     must_lapse: bool,
-    /// The reader may [spill](crate::spill) beyond the read-ahead limit.
-    may_spill: bool,
+    /// How much the reader may [spill](crate::spill) beyond the read-ahead limit.
+    spill_limit: Option<SpillLimit>,
+    is_spill_full: bool,
     /// Bytes read since the reader was last asked to shrink its buffer.
     read_since_shrink: usize,
     must_shrink: bool,
@@ -39,13 +41,17 @@ impl ReadState {
     fn may_read(&self) -> bool {
         self.ahead < self.ahead_limit && !self.awaits_grant
     }
+
+    fn allowed_spill(&self) -> Option<SpillLimit> {
+        self.spill_limit.filter(|_| !self.is_spill_full)
+    }
 }
 
 /// What the reader must do next.
 #[derive(Debug)]
 pub(crate) enum ReadAction {
     Read,
-    Spill,
+    Spill(SpillLimit),
     Shrink,
     /// Allocate the buffer for a long frame.
     Reserve(Charge),
@@ -78,14 +84,23 @@ impl ReadControl {
         wake(waker.flatten());
     }
 
-    /// Sets whether the reader may spill while it may not read.
-    pub(crate) fn set_may_spill(&self, may_spill: bool) {
+    /// Sets how much the reader may spill while it may not read. Without room for another chunk, it
+    /// still fills its last one.
+    pub(crate) fn set_spill_limit(&self, limit: Option<SpillLimit>, has_room: bool) {
         let mut state = lock(&self.0);
-        let starts = may_spill && !state.may_spill && !state.may_read();
-        state.may_spill = may_spill;
+        let was_stopped = !state.may_read() && state.allowed_spill().is_none();
+        state.spill_limit = limit;
+        state.is_spill_full &= !has_room;
+        let starts = was_stopped && state.allowed_spill().is_some();
         let waker = state.waker.take_if(|_| starts);
         drop(state);
         wake(waker);
+    }
+
+    /// True if the socket is not being read, so that pings would go unnoticed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        let state = lock(&self.0);
+        !state.may_read() && state.allowed_spill().is_none()
     }
 
     /// The received part of an incomplete frame, in bytes, if the reader is waiting for its rest.
@@ -147,9 +162,9 @@ impl ReadPermit {
         lock(&self.0).awaits_grant = true;
     }
 
-    /// Stops spilling until the driver allows it again.
+    /// Stops spilling until the driver finds room.
     pub(crate) fn stop_spilling(&self) {
-        lock(&self.0).may_spill = false;
+        lock(&self.0).is_spill_full = true;
     }
 
     /// Pending while the read-ahead limit is reached and the reader has nothing else to do.
@@ -169,8 +184,8 @@ impl ReadPermit {
             Poll::Ready(ReadAction::Reserve(charge))
         } else if state.may_read() {
             Poll::Ready(ReadAction::Read)
-        } else if state.may_spill {
-            Poll::Ready(ReadAction::Spill)
+        } else if let Some(limit) = state.allowed_spill() {
+            Poll::Ready(ReadAction::Spill(limit))
         } else {
             Poll::Pending
         }

@@ -11,7 +11,7 @@ use crate::records::RecordReader;
 use crate::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{FrameError, PeerFraming};
 use bytes::{Bytes, BytesMut};
-use gamekeeper_core::base::{ConnId, LinkId, ServerId};
+use gamekeeper_core::base::{ConnId, LinkId, Mono, ServerId};
 use gamekeeper_runtime::{Runtime, race};
 use std::future::{Future, pending, poll_fn};
 use std::io;
@@ -21,6 +21,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
 use tracing::debug;
+
+/// The least time between two reports of bytes without a frame, which bypass fair queueing. Arrivals
+/// in between are dropped, because a late report would prolong the session of a dead client.
+const ARRIVAL_REPORT_MS: u64 = 5;
 
 /// Reads frames from a peer. The replication window bounds what a peer sends.
 struct LinkReader<R> {
@@ -105,7 +109,7 @@ impl<R: AsyncRead + Unpin> LinkReader<R> {
         loop {
             match ready!(self.permit.poll_action(cx, usize::MAX)) {
                 ReadAction::Read => break,
-                action @ (ReadAction::Spill | ReadAction::Reserve(_) | ReadAction::Lapse) => {
+                action @ (ReadAction::Spill(_) | ReadAction::Reserve(_) | ReadAction::Lapse) => {
                     unreachable!("{action:?} is for clients")
                 }
                 ReadAction::Shrink => self.shrink(),
@@ -131,15 +135,30 @@ pub(crate) async fn read_client<R: Runtime>(
 ) {
     let account = shared.memory.account(conn, addr);
     let mut reader = ClientReader::new(&mut read, permit, account, &shared.config);
+    let mut report_at = Mono(0);
     let end = loop {
-        let event = match poll_fn(|cx| reader.poll_next(cx)).await {
-            Ok(Received::Frames(frames)) => IoEvent::ClientFrames {
+        let next = poll_fn(|cx| {
+            let polled = reader.poll_next(cx);
+            if polled.is_pending()
+                && reader.take_arrival()
+                && let now = shared.runtime.now().mono
+                && now >= report_at
+            {
+                report_at = now.plus_ms(ARRIVAL_REPORT_MS);
+                return Poll::Ready(Ok(None));
+            }
+            polled.map_ok(Some)
+        });
+        let event = match next.await {
+            Ok(None) => IoEvent::ClientActive { conn },
+            Ok(Some(Received::Frames(frames))) => IoEvent::ClientFrames {
                 conn,
                 frames,
                 received: shared.runtime.now().mono,
+                has_arrival: reader.take_arrival(),
             },
-            Ok(Received::NeedsMemory(size)) => IoEvent::ClientNeedsMemory { conn, size },
-            Ok(Received::Spilled) => {
+            Ok(Some(Received::NeedsMemory(size))) => IoEvent::ClientNeedsMemory { conn, size },
+            Ok(Some(Received::Spilled)) => {
                 shared.runtime.yield_now().await;
                 continue;
             }

@@ -40,7 +40,11 @@ pub(crate) enum IoEvent<W> {
         conn: ConnId,
         frames: Frames,
         received: Mono,
+        /// False if no bytes have [arrived](crate::arrivals), for example because the frames were spilled.
+        has_arrival: bool,
     },
+    /// Bytes have arrived that were spilled, or that complete no frame.
+    ClientActive { conn: ConnId },
     /// Reading from a client has ended.
     ClientGone { conn: ConnId, end: ReadEnd },
     /// Hellos were exchanged. `control` is `None` for a dialled link, whose control the driver has

@@ -1,9 +1,9 @@
-//! Buffers the requests of a client that does not read while it writes.
+//! Buffers the input of a client whose requests cannot be handled yet.
 //!
 //! The server handles no requests of a client that has many unread responses. If it also stopped
-//! reading them, a client that blocks in a write, such as kazoo, would never read again. While a
-//! socket refuses responses, its reader therefore *spills* the incoming bytes into memory. The spill
-//! only extends the kernel's receive buffer: it changes no order and renews no session. Buffering
+//! reading them, a client that blocks in a write, such as kazoo, would never read again, and no ping
+//! would arrive. The reader therefore *spills* the incoming bytes into memory. The spill changes no
+//! order, and its bytes count as [arrivals](crate::arrivals) only when they enter it. Buffering
 //! more responses instead would let a few short requests occupy much memory.
 //!
 //! Spills are charged to the memory pool. If it has no room, the client blocks.
@@ -32,9 +32,24 @@ pub(crate) enum SpillStop {
     TurnEnded,
 }
 
-/// Whether a connection may spill more.
-pub(crate) fn has_room(account: &Account) -> bool {
-    account.room(Use::Spills) >= CHUNK_BYTES
+/// How much a connection may spill.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SpillLimit {
+    /// The first bytes of its address. The client waits for this server, so it needs backpressure.
+    Short,
+    /// All its room in the pool. The client does not read, so the pool can evict it.
+    Pool,
+}
+
+impl SpillLimit {
+    /// Whether a connection may add a chunk.
+    pub(crate) fn has_room(self, account: &Account) -> bool {
+        let room = match self {
+            SpillLimit::Short => account.first_room(Use::Spills),
+            SpillLimit::Pool => account.room(Use::Spills),
+        };
+        room >= CHUNK_BYTES
+    }
 }
 
 /// The spilled bytes of one connection. Dropping it returns their memory to the pool.
@@ -68,12 +83,13 @@ impl Spill {
         &mut self,
         cx: &mut Context<'_>,
         read: &mut (impl AsyncRead + Unpin),
+        limit: SpillLimit,
     ) -> Poll<SpillStop> {
         if self.end.is_some() {
             return Poll::Pending;
         }
         let is_full = self.chunks.back().is_none_or(|it| it.len() == CHUNK_BYTES);
-        if is_full && !self.add_chunk() {
+        if is_full && !self.add_chunk(limit) {
             return Poll::Ready(SpillStop::PoolFull);
         }
         let chunk = self.chunks.back_mut().expect("a chunk has space");
@@ -118,8 +134,8 @@ impl Spill {
     }
 
     /// Borrows a chunk. Returns false if the pool has no capacity.
-    fn add_chunk(&mut self) -> bool {
-        if !has_room(&self.account) {
+    fn add_chunk(&mut self, limit: SpillLimit) -> bool {
+        if !limit.has_room(&self.account) {
             return false;
         }
         self.charge.set((self.chunks.len() + 1) * CHUNK_BYTES);
@@ -140,7 +156,8 @@ mod tests {
         let mut spill = Spill::new(pool.account(ConnId(host.into()), [10, 0, 0, host].into()));
         let mut cx = Context::from_waker(Waker::noop());
         while spill.end.is_none()
-            && spill.poll_fill(&mut cx, &mut input) != Poll::Ready(SpillStop::PoolFull)
+            && spill.poll_fill(&mut cx, &mut input, SpillLimit::Pool)
+                != Poll::Ready(SpillStop::PoolFull)
         {}
         spill
     }
@@ -152,7 +169,10 @@ mod tests {
         let mut cx = Context::from_waker(Waker::noop());
         let mut input = tokio::io::repeat(0);
         for turns in 1..=3 {
-            while spill.poll_fill(&mut cx, &mut input).is_pending() {}
+            while spill
+                .poll_fill(&mut cx, &mut input, SpillLimit::Pool)
+                .is_pending()
+            {}
             assert_eq!(pool.usage().total(), turns * (128 << 10));
         }
     }
@@ -170,6 +190,19 @@ mod tests {
             assert_eq!(output, input);
             assert_eq!(pool.usage().total(), 0);
         }
+    }
+
+    #[test]
+    fn a_few_addresses_can_spill_in_a_full_pool() {
+        let pool = MemoryPool::new(64 * CHUNK_BYTES);
+        let mut others = pool.charge(Use::Responses);
+        others.set(pool.size());
+        let input = vec![0; 3 * CHUNK_BYTES];
+        let spills = [1, 1, 2, 3, 4, 5].map(|host| spill(&pool, host, &input));
+        assert_eq!(
+            spills.each_ref().map(|it| it.chunks.len()),
+            [2, 0, 2, 2, 2, 0]
+        );
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub enum Use {
     ReadAhead,
     /// Long frames from their reservation on, and the requests that wait for their responses.
     Requests,
-    /// The input of clients that do not read while they write.
+    /// The input that is read from clients whose requests cannot be handled yet.
     Spills,
     /// The output that clients have not read.
     Responses,
@@ -117,9 +117,10 @@ struct Ledger {
     all: Usage,
     addresses: BTreeMap<IpAddr, Usage>,
     conns: BTreeMap<ConnId, Usage>,
-    /// The sums over all addresses of their [first bytes](MemoryPool::first_room) in each direction.
+    /// The sums over all addresses of their [first bytes](MemoryPool::first_room) of each kind.
     first_inbound_bytes: usize,
     first_response_bytes: usize,
+    first_spill_bytes: usize,
 }
 
 impl Ledger {
@@ -127,9 +128,11 @@ impl Ledger {
         update_entry(&mut self.addresses, address, |usage| {
             self.first_inbound_bytes -= usage.inbound().min(first_bytes);
             self.first_response_bytes -= usage[Use::Responses].min(first_bytes);
+            self.first_spill_bytes -= usage[Use::Spills].min(first_bytes);
             update(usage);
             self.first_inbound_bytes += usage.inbound().min(first_bytes);
             self.first_response_bytes += usage[Use::Responses].min(first_bytes);
+            self.first_spill_bytes += usage[Use::Spills].min(first_bytes);
         });
     }
 }
@@ -269,6 +272,7 @@ impl MemoryPool {
         let (own_bytes, all_bytes) = match purpose {
             Use::Requests => (address.inbound(), self.ledger().first_inbound_bytes),
             Use::Responses => (address[purpose], self.ledger().first_response_bytes),
+            Use::Spills => (address[purpose], self.ledger().first_spill_bytes),
             _ => return 0,
         };
         let all_bytes_max = (self.size() / 8).min(8 * self.ample_bytes());
@@ -331,6 +335,11 @@ impl Account {
             .get(&self.holder.address)
             .copied()
             .unwrap_or_default()
+    }
+
+    /// The part of [`Account::room`] that remains in a full pool.
+    pub fn first_room(&self, purpose: Use) -> usize {
+        self.pool.first_room(purpose, &self.address_usage())
     }
 
     /// The most bytes that the connection may add for this use now.

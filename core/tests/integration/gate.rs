@@ -6,7 +6,7 @@ use crate::testbed::Cluster;
 use gamekeeper_core::base::{ConnId, Mono, ServerId, SessionId};
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{ConnectRequest, Request};
-use gamekeeper_core::server::ServerConfig;
+use gamekeeper_core::server::{Input, ServerConfig};
 
 /// Ticks and session timeouts, in ms.
 const TIMINGS: [(u32, u64); 7] = [
@@ -57,6 +57,23 @@ fn cluster(tick_ms: u32) -> Cluster {
     });
     c.run(4_000);
     c
+}
+
+#[test]
+fn bytes_renew_a_session_only_through_the_leader() {
+    let mut c = cluster(2_000);
+    let client = Client::connect(&mut c, 6_000);
+    let send_bytes = |c: &mut Cluster, seconds| {
+        for _ in 0..seconds {
+            c.input(client.server, Input::ClientActive { conn: client.conn });
+            c.run(1_000);
+        }
+    };
+    send_bytes(&mut c, 20);
+    assert!(client.ping(&mut c));
+    c.partition(Some(client.server));
+    send_bytes(&mut c, 4);
+    assert!(!client.ping(&mut c));
 }
 
 #[test]

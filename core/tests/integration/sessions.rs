@@ -568,6 +568,7 @@ fn pings_renew_the_lease_of_a_paused_connection() {
     (1..=1_000).for_each(|xid| leader.send(conn, set("/", "x").frame(xid)));
     let committed = leader.service.database().last_zxid();
     for _ in 0..50 {
+        leader.service.client_active(leader.now, conn);
         leader
             .service
             .client_ping(leader.now, conn, &mut leader.out);

@@ -425,6 +425,31 @@ async fn read_progress_of_a_slow_client_is_reported() {
 }
 
 #[tokio::test]
+async fn bytes_behind_blocked_requests_are_reported() {
+    let blockers: [&[&str]; 3] = [&["flood 30000000"], &["hold", "flood 2000000"], &["pause"]];
+    for commands in blockers {
+        // The smaller limit puts all but the first blocked request into the spill.
+        for read_ahead_bytes in [1, 1 << 20] {
+            let mut server =
+                Server::with(|config| config.read_ahead_bytes = read_ahead_bytes).await;
+            let mut blocked = server.client(1).await;
+            let mut other = server.client(2).await;
+            for command in commands {
+                blocked.send_text(command).await;
+            }
+            let mut arrivals = 0;
+            while arrivals < 10 {
+                blocked.send_text("echo waits").await;
+                sleep_ms(10).await;
+                other.send_text("arrivals").await;
+                let response = other.receive().await.expect("a response");
+                arrivals = response.parse::<usize>().expect("a number");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn server_stops_on_request() {
     let dir = TempDir::new();
     let machine = ScriptedMachine::default();

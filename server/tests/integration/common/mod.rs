@@ -36,6 +36,7 @@ pub struct ScriptedMachine {
     reader: Option<ConnId>,
     ignored: usize,
     worked: usize,
+    arrivals: usize,
     /// Lengths of the large responses that wait for memory.
     long: BTreeMap<ConnId, usize>,
 }
@@ -65,6 +66,7 @@ impl ScriptedMachine {
                 while clock.now().mono < done {}
                 self.worked += 1;
             }
+            "arrivals" => out.push(reply(self.arrivals.to_string())),
             "worked" => out.push(reply(self.worked.to_string())),
             "pause" => {
                 self.paused.insert(conn);
@@ -249,6 +251,7 @@ impl Machine for ScriptedMachine {
                 let frame = Bytes::from(vec![b'~'; length]);
                 out.push(Output::ClientSend { conn, frame });
             }
+            Input::ClientActive { .. } => self.arrivals += 1,
             Input::ClientReads { conn } => self.note(format!("reads {}", conn.0)),
             Input::ClientPing { conn } => {
                 let frame = Bytes::from_static(b"pong");
