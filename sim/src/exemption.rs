@@ -146,10 +146,10 @@ impl Exemptions {
 
     /// Records the exemptions that the generator, the workloads and the checker apply.
     pub fn grant_implied(&self, scenario: &Scenario, history: &History) {
-        use WorkloadKind::{Costly, Hostile, Logins, ReadOnly};
+        use WorkloadKind::{Costly, Hostile, Logins, ReadOnly, Slow};
         let mut workloads = scenario.settings.workloads.iter();
         let is_unrecorded =
-            workloads.any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly));
+            workloads.any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly | Slow));
         self.grant_if(is_unrecorded, Exemption::UnrecordedClients);
         self.grant_if(needs_large_limits(scenario), Exemption::RaisedLimits);
         let mut pending: BTreeMap<_, (&Op, u64)> = BTreeMap::new();

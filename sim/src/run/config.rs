@@ -313,6 +313,7 @@ fn spec_of(scenario: &Scenario, workload: &Workload) -> WorkloadSpec {
         roam_permille: narrow(workload.roam_permille),
         backoff_ms_max: narrow(workload.backoff_ms_max),
         varied_timeout_percent: narrow(workload.varied_timeout_percent),
+        proxy_bytes: narrow(workload.proxy_bytes),
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! * An available server closes no client connection. [`super::client_promises`] checks what
 //!   happens to the clients of other servers.
+//! * That includes a client that reads slowly, as long as it pings. Its session thus never expires,
+//!   because `SessionLease` requires a close before the expiry. `MemoryRejection` checks evictions.
 //! * An available server responds to pings and requests within a deadline. A leadership transfer
 //!   pauses writes for up to a leader timeout and a ping interval; the deadline restarts after that.
 //! * A healthy leader applies its own removal before any other server does, so that it can reply to
@@ -26,7 +28,7 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Epoch, Probe, ServerId, SessionId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
-use gamekeeper_workload::{LostConnection, Outstanding};
+use gamekeeper_workload::{LostConnection, Outstanding, PingingSession};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +51,7 @@ pub(super) struct Observed<'a> {
     /// True if the server may have closed a connection because its session has moved.
     pub has_moved: &'a dyn Fn(&LostConnection) -> bool,
     pub outstanding: Vec<Outstanding>,
+    pub pinging: Vec<PingingSession>,
 }
 
 #[derive(Debug)]
@@ -111,7 +114,7 @@ impl HealthyClients {
     ) -> Option<Vec<Evidence>> {
         self.update_health(now_ns, observed, state);
         self.update_availability(now_ns, quorum, state);
-        self.checked_ns = now_ns;
+        let previous_ns = std::mem::replace(&mut self.checked_ns, now_ns);
         let role_losses = std::mem::replace(&mut self.role_losses, state.role_losses.0);
         let mut lost = observed.lost.iter();
         let mut overdue = observed
@@ -137,6 +140,12 @@ impl HealthyClients {
                 && !excuse((observed.has_moved)(lost).then_some(Exemption::LateConnect))
         }) {
             describe_lost(lost)
+        } else if let Some(close) = observed
+            .pinging
+            .iter()
+            .find_map(|it| self.check_pinging(previous_ns, it, state))
+        {
+            vec![close]
         } else if let Some(request) =
             overdue.find(|request| !excuse(self.excuse_wait(now_ns, request)))
         {
@@ -354,15 +363,58 @@ impl HealthyClients {
                 (is_recent(self.transfer_deadline_ns), Exemption::Transfer),
             ]);
         }
-        if lost.timeout_ms < self.delays.session_ms_min() {
-            return Some(Exemption::ShortSession);
-        }
         // A slow client sees the close only after it has read the responses that precede it.
         let closes = &state.statuses[&server].closed_ns;
         let closed_ns = closes.get(&SessionId(lost.session)).copied();
         let closed_ns = closed_ns.filter(|ns| (lost.connected..lost.until).contains(ns));
-        let is_renewing = closed_ns.unwrap_or(lost.until) <= available_ns + self.renewal_ns();
-        is_renewing.then_some(Exemption::Unavailable)
+        self.excuse_close(
+            closed_ns.unwrap_or(lost.until),
+            available_ns,
+            lost.timeout_ms,
+        )
+    }
+
+    /// Why a server that has been available since `available_ns` was allowed to close a connection.
+    fn excuse_close(
+        &self,
+        closed_ns: u64,
+        available_ns: u64,
+        timeout_ms: u64,
+    ) -> Option<Exemption> {
+        first_of([
+            (
+                timeout_ms < self.delays.session_ms_min(),
+                Exemption::ShortSession,
+            ),
+            (
+                closed_ns <= available_ns + self.renewal_ns(),
+                Exemption::Unavailable,
+            ),
+        ])
+    }
+
+    /// Describes a close since `since_ns` that ignored a client's pings. The client reports the pings,
+    /// so a server cannot excuse itself by not reading them.
+    fn check_pinging(
+        &self,
+        since_ns: u64,
+        pinging: &PingingSession,
+        state: &RunState,
+    ) -> Option<Evidence> {
+        let server = ServerId(pinging.server as u16);
+        let closed_ns = *state.statuses[&server].closed_ns.get(&pinging.session)?;
+        if closed_ns < since_ns || pinging.until.is_some_and(|ns| ns <= closed_ns) {
+            return None;
+        }
+        let exemption = match self.available_since(pinging.server, pinging.connected) {
+            Ok(available_ns) => self.excuse_close(closed_ns, available_ns, pinging.timeout_ms),
+            Err(exemption) => Some(exemption),
+        };
+        let what = format!(
+            "stopped serving session {:#x}, although its slow client was pinging and no fault explains it",
+            pinging.session.0
+        );
+        (!state.exemptions.grant_any(exemption)).then(|| state.source(server, closed_ns).cite(what))
     }
 
     /// Why a request is allowed to wait beyond its deadline, if it is.
@@ -469,6 +521,8 @@ mod tests {
     use gamekeeper_runner::System;
 
     const MINUTE_NS: u64 = 60_000 * NS_PER_MS;
+    /// A session whose connection is closed in the last minute.
+    const CLOSED: SessionId = SessionId(9);
 
     /// Runs the checks with server 1 leading and server 2 following for ten minutes, and then
     /// applies `observe`. Returns true if they find a violation.
@@ -483,6 +537,13 @@ mod tests {
             let by = source(id, state.begin(ServerId(id)));
             state.event(by, &Event::Role(role));
         }
+        for id in [2, 3] {
+            state
+                .lock()
+                .status(ServerId(id))
+                .closed_ns
+                .insert(CLOSED, 9 * MINUTE_NS + 1);
+        }
         let scenario = Gamekeeper::default().generate(1, 0);
         let (mut quorum, state) = (HealthyQuorum::new(&scenario), state.lock());
         let mut clients = HealthyClients::new(&scenario);
@@ -495,6 +556,7 @@ mod tests {
                 lost: Vec::new(),
                 has_moved: &|_| false,
                 outstanding: Vec::new(),
+                pinging: Vec::new(),
             };
             if minute == 10 {
                 observe(&mut observed);
@@ -534,6 +596,25 @@ mod tests {
             finds(partition(1), |seen| seen.lost.push(lost(2, 10))),
             "the partition affects another server"
         );
+    }
+
+    #[test]
+    fn a_close_that_ignores_pings_is_found() {
+        let is_found = |server, session, until| {
+            let pinging = PingingSession {
+                server,
+                session,
+                timeout_ms: 60_000,
+                connected: 0,
+                until,
+            };
+            finds(|_| (), |seen| seen.pinging.push(pinging))
+        };
+        assert!(is_found(2, CLOSED, None));
+        assert!(is_found(2, CLOSED, Some(10 * MINUTE_NS)));
+        assert!(!is_found(2, CLOSED, Some(9 * MINUTE_NS)), "the client died");
+        assert!(!is_found(3, CLOSED, None), "server 3 does not serve");
+        assert!(!is_found(2, SessionId(1), None));
     }
 
     #[test]

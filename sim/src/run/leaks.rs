@@ -36,6 +36,7 @@ impl LeakCheck {
         match input {
             Input::ClientOpened { conn, addr } => _ = self.conns.insert(*conn, (addr.ip(), now_ns)),
             Input::ClientFrame { conn, .. }
+            | Input::ClientActive { conn }
             | Input::ClientPing { conn }
             | Input::ClientReads { conn }
             | Input::ClientClosed { conn } => {

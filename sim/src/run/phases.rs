@@ -469,6 +469,7 @@ impl Conductor {
             lost,
             has_moved: &has_moved,
             outstanding: self.recorder.outstanding(),
+            pinging: self.recorder.take_pinging(),
         };
         let violation = quorum.check(now_ns, &cluster_health, &state);
         let violation = violation.or(self

@@ -327,6 +327,17 @@ impl ServiceChecks {
         }
     }
 
+    /// Records that bytes from a client have been read, which may restart its timeout.
+    pub fn record_arrival(&self, now_ns: u64, conn: ConnId) {
+        if let Some(granted) = self.conns.get(&conn) {
+            self.state
+                .lock()
+                .ledger
+                .timeouts
+                .touch(now_ns, granted.session);
+        }
+    }
+
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;

@@ -98,6 +98,12 @@ impl Machine for SimMachine {
         gamekeeper_world::steps::begin_step();
         let now_ns = self.runtime.true_ns();
         self.checks.input(now_ns, &input);
+        // Only the socket is believed, so a session that waiting data renews becomes overdue.
+        if let Input::ClientActive { conn } = input
+            && self.memory.lock().take_arrival(conn)
+        {
+            self.checks.record_arrival(now_ns, conn);
+        }
         let peer = self.peer_checks.peer_of(&input);
         self.leader
             .input(now_ns, now.mono, &self.server, &input, peer);

@@ -179,6 +179,7 @@ fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Featur
             profile::choose_peer_links(scenario, file, seed);
             let chosen = scenario.settings.profile.clone();
             profile::apply(scenario, file, &chosen, rng);
+            sample::add_slow_client(scenario, file);
             operator::add_plan(scenario, file, &[]);
             profile::fit_cluster(scenario, file, &chosen);
         }
@@ -220,6 +221,10 @@ fn generate_episode(scenario: &mut Scenario, file: &ScenarioFile, features: Feat
     episode::add_clients(scenario, is_set);
     profile::fit_cluster(scenario, file, &applied);
     adjust(scenario, is_set);
+    if matches!(features, Features::Generated) {
+        sample::add_slow_client(scenario, file);
+        adjust(scenario, is_set);
+    }
     episode::fit_sizes(scenario, is_set);
     episode::add_script(scenario, &params(scenario), is_set);
 }

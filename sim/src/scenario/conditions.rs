@@ -3,6 +3,7 @@
 use super::{Scenario, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_runner::scenario::Latency;
+use gamekeeper_workload::WorkloadKind;
 
 /// The time that a busy server needs for a lease renewal even if the network and disk are fast.
 const PROCESSING_MS: u64 = 20;
@@ -65,6 +66,8 @@ impl Delays {
         let far_ms = network.links.iter().map(|link| link.round_trip_ms).max();
         let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
         let workloads = scenario.settings.workloads.iter();
+        // A slow client writes only one value, and its reads must not relax any condition.
+        let workloads = workloads.filter(|it| it.kind != WorkloadKind::Slow);
         let value_bytes = workloads.clone().map(|it| it.value_bytes_max).max();
         let burst_bytes: u64 = workloads
             .clone()

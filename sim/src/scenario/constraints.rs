@@ -29,6 +29,8 @@ const OPEN_MS_GENERATED: u64 = 200;
 const ELECTION_MS_MAX: u64 = 600_000;
 /// Slightly more clients than a generated scenario can have.
 const CLIENTS_FEW: u64 = 20;
+/// In a smaller pool, the pipeline of a `slow` client could exceed the spill's cap.
+const SPILL_BUDGET_BYTES_MIN: u64 = 2 << 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
 /// Clocks drift in both directions, so this is half of what servers tolerate.
@@ -96,6 +98,10 @@ fn budget_bytes_min(workload: &Workload, has_hostile: bool) -> u64 {
     match workload.kind {
         WorkloadKind::Hostile => 16 * CROWD_FRAME_BYTES_MAX as u64,
         WorkloadKind::Costly | WorkloadKind::Caches => 2 << 20,
+        WorkloadKind::Slow => workload
+            .value_bytes_max
+            .saturating_mul(128)
+            .max(SPILL_BUDGET_BYTES_MIN),
         // Hostile clients may leave only 1/32 of the pool, and a request may have several values.
         _ if has_hostile => workload.value_bytes_max.saturating_mul(128),
         _ => workload.value_bytes_max.saturating_mul(16),
@@ -281,6 +287,19 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
                  of this size"
             );
             wrong(key, what);
+        }
+    }
+    for (index, workload) in scenario.settings.workloads.iter().enumerate() {
+        let is_slow = workload.kind == WorkloadKind::Slow;
+        if is_slow && sizes.budget_bytes < SPILL_BUDGET_BYTES_MIN {
+            let what = format!(
+                "must be at least {SPILL_BUDGET_BYTES_MIN} for the spill of a `slow` client"
+            );
+            wrong("sizes.budget_bytes", what);
+        } else if !is_slow && workload.proxy_bytes > 0 {
+            let what =
+                "only `slow` clients have a proxy; remove the key, or raise `network.window_bytes`";
+            wrong(&format!("workloads[{index}].proxy_bytes"), what.into());
         }
     }
     if scenario.clock.drift_ppm_max > DRIFT_PPM_MAX {

@@ -172,6 +172,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 ("roam_permille", w.roam_permille, 0, 1000),
                 ("backoff_ms_max", w.backoff_ms_max, 10, day),
                 ("varied_timeout_percent", w.varied_timeout_percent, 0, 100),
+                ("proxy_bytes", w.proxy_bytes, 0, 64 << 20),
             ],
         );
     }

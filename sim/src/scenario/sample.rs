@@ -8,6 +8,7 @@ use gamekeeper_core::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::SystemParams;
 use gamekeeper_workload::WorkloadKind;
+use gamekeeper_workload::spec::PIPELINE_MAX;
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// The range of workload steps per virtual second, for all clients together. This is enough for 500
@@ -20,6 +21,8 @@ const HOSTILE: &str = "raw";
 
 /// Share of the seeds in which a client logs in with DIGEST-MD5.
 const LOGINS_PERMILLE: u64 = 200;
+/// Share of the seeds in which a client reads slowly through a proxy.
+const SLOW_CLIENT_PERMILLE: u64 = 100;
 /// Share of the seeds in which a disk stays full, of those that allow it.
 const FULL_DISK_PERMILLE: u64 = 250;
 
@@ -78,6 +81,32 @@ pub(super) fn add_full_disk(scenario: &mut Scenario, file: &ScenarioFile) {
     if may_fill && rng.chance(FULL_DISK_PERMILLE) {
         operator.full_disk_ms = rng.log_range(500, 10_000);
     }
+}
+
+/// Decides whether a client reads slowly. The sizes must be final.
+pub(super) fn add_slow_client(scenario: &mut Scenario, file: &ScenarioFile) {
+    let rng = &mut fork(scenario.seed, "slow client");
+    let is_fixed = file.has_key("workloads") || file.has_key("sizes.budget_bytes");
+    if is_fixed || !rng.chance(SLOW_CLIENT_PERMILLE) {
+        return;
+    }
+    // Filling a large buffer through a small window would take much CPU time.
+    let window_bytes = scenario.network.window_bytes;
+    let proxy_bytes = rng.log_range(32 << 10, 2 << 20).min(256 * window_bytes);
+    // The responses must fill the path, and then cause backpressure.
+    let backlog_bytes = scenario.settings.sizes.client_backlog_bytes_max / 16;
+    let response_bytes = 2 * (proxy_bytes + window_bytes + backlog_bytes);
+    let pipeline = u64::from(PIPELINE_MAX);
+    scenario.settings.workloads.push(Workload {
+        kind: WorkloadKind::Slow,
+        clients: 1,
+        think_ms_min: 200,
+        think_ms_max: 2_000,
+        value_bytes_max: (response_bytes / pipeline).min(8191),
+        pipeline,
+        proxy_bytes,
+        ..Workload::default()
+    });
 }
 
 fn cluster(rng: &mut RandomStream) -> Cluster {

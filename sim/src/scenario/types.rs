@@ -312,6 +312,8 @@ pub struct Workload {
     /// The share of the sessions that request between a quarter and one and a half times the usual
     /// timeout, in percent.
     pub varied_timeout_percent: u64,
+    /// The size of the buffer in which the proxy of a `slow` client holds responses.
+    pub proxy_bytes: u64,
 }
 
 impl Default for Workload {
@@ -329,6 +331,7 @@ impl Default for Workload {
             roam_permille: spec.roam_permille.into(),
             backoff_ms_max: spec.backoff_ms_max.into(),
             varied_timeout_percent: spec.varied_timeout_percent.into(),
+            proxy_bytes: spec.proxy_bytes.into(),
         }
     }
 }

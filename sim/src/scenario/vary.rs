@@ -61,7 +61,7 @@ fn raise_load(workload: &mut Workload, rng: &mut RandomStream) {
     // Seeds generate only one or two clients of these kinds.
     if matches!(
         workload.kind,
-        WorkloadKind::Members | WorkloadKind::Logins | WorkloadKind::Hostile
+        WorkloadKind::Members | WorkloadKind::Logins | WorkloadKind::Hostile | WorkloadKind::Slow
     ) {
         return;
     }

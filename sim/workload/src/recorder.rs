@@ -50,6 +50,7 @@ struct Recording {
     processes: u32,
     protocol_error: Option<ProtocolError>,
     lost_connections: Vec<LostConnection>,
+    pinging: BTreeMap<SessionId, PingingSession>,
     /// The oldest pending request of each process.
     outstanding: BTreeMap<u32, Outstanding>,
     /// Whether granted timeouts are compared with the bounds in the header.
@@ -116,6 +117,18 @@ pub struct LostConnection {
     pub until: u64,
 }
 
+/// A session whose client pings punctually, but may not see its connection close.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PingingSession {
+    pub server: u32,
+    pub session: SessionId,
+    pub timeout_ms: u64,
+    /// When the client began to connect, in ns.
+    pub connected: u64,
+    /// When the client stopped pinging, in ns.
+    pub until: Option<u64>,
+}
+
 impl Recorder {
     /// Creates a recorder. `clock` returns nanoseconds and must be monotonic.
     pub fn new(header: Header, clock: impl Fn() -> u64 + Send + Sync + 'static) -> Recorder {
@@ -127,6 +140,7 @@ impl Recorder {
                 processes: NO_PROCESS,
                 protocol_error: None,
                 lost_connections: Vec::new(),
+                pinging: BTreeMap::new(),
                 outstanding: BTreeMap::new(),
                 checks_timeouts: false,
             })),
@@ -233,6 +247,18 @@ impl Recorder {
     /// The connections that were lost since the last call.
     pub fn take_lost_connections(&self) -> Vec<LostConnection> {
         std::mem::take(&mut self.lock().lost_connections)
+    }
+
+    pub(crate) fn report_pinging(&self, pinging: PingingSession) {
+        self.lock().pinging.insert(pinging.session, pinging);
+    }
+
+    /// The sessions of the `slow` clients that have been pinging since the last call.
+    pub fn take_pinging(&self) -> Vec<PingingSession> {
+        let pinging = &mut self.lock().pinging;
+        let all = pinging.values().copied().collect();
+        pinging.retain(|_, it| it.until.is_none());
+        all
     }
 
     /// The oldest pending request of every connection that has one.

@@ -49,6 +49,8 @@ pub enum WorkloadKind {
     Hostile,
     /// Searches for the most expensive request. Gamekeeper only, and not recorded in the history.
     Costly,
+    /// Reads long pipelines slowly through a proxy, and pings. Not recorded in the history.
+    Slow,
 }
 
 impl WorkloadKind {
@@ -96,6 +98,8 @@ pub struct WorkloadSpec {
     /// The share of the sessions that request between a quarter and one and a half times the usual
     /// timeout, in percent.
     pub varied_timeout_percent: u32,
+    /// The size of the buffer in which the proxy of a `slow` client holds responses.
+    pub proxy_bytes: u32,
 }
 
 impl WorkloadSpec {
@@ -114,6 +118,7 @@ impl WorkloadSpec {
             roam_permille: 0,
             backoff_ms_max: 500,
             varied_timeout_percent: 20,
+            proxy_bytes: 0,
         }
     }
 

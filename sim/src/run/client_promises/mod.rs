@@ -138,6 +138,8 @@ impl<'a> ClientPromises<'a> {
         let workloads = self.scenario.settings.workloads.iter();
         let burst_bytes = workloads
             .clone()
+            // These pipelines are not in the history, and delay no client that is.
+            .filter(|it| it.kind != WorkloadKind::Slow)
             .map(|it| it.pipeline * it.value_bytes_max)
             .max();
         let round_trips = 1 + 2 * burst_bytes.unwrap_or(0) / self.scenario.network.window_bytes;

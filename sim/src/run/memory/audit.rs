@@ -92,14 +92,14 @@ impl MemoryCount {
             || "all connections".into(),
         );
         let size = sizes.pool_bytes;
-        // A few addresses get their first bytes in each direction even in a full pool.
+        // A few addresses get their first bytes of requests, spills and responses even in a full pool.
         let first_bytes = addresses.len().min(4) * (size / 32);
         let what = if overdrafts > 1 {
             format!("lets {overdrafts} responses exceed its pool")
         } else if reserved > self.request_cap() + first_bytes + self.request_bytes_max {
             format!("has allocated {reserved} bytes for incomplete frames, with a pool of {size}")
         } else if held
-            > size - size / 4 + 2 * first_bytes + self.request_bytes_max + self.response_bytes_max
+            > size - size / 4 + 3 * first_bytes + self.request_bytes_max + self.response_bytes_max
         {
             format!("holds {held} bytes for its clients, with a pool of {size}")
         } else {

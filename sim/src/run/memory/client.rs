@@ -184,6 +184,8 @@ pub(super) struct Client {
     pub is_reserved: bool,
     /// The last read has found no data.
     pub is_drained: bool,
+    /// See [`MemoryCount::take_arrival`](super::MemoryCount::take_arrival).
+    pub has_arrival: bool,
     /// The most that the read buffer is known to have held.
     buffer_bytes: usize,
     /// The input that the state machine has not received, and its complete frames.
@@ -204,8 +206,7 @@ pub(super) struct Client {
     /// The output since nothing was last unsent, and its maximum.
     burst_bytes: usize,
     burst_bytes_max: usize,
-    /// The socket has refused output at some time.
-    was_full: bool,
+    has_spilled: bool,
 }
 
 impl Client {
@@ -247,11 +248,13 @@ impl Client {
         self.unhandled_frames.extend(frames);
         self.unhandled_bytes += data.len();
         self.is_drained = data.is_empty();
+        self.has_arrival |= !data.is_empty();
+        // Only input that follows unhandled input can need a spill.
+        self.has_spilled |= self.unhandled_bytes > data.len() && self.usage()[Use::Spills] > 0;
         self.needless_waits = 0;
     }
 
-    pub fn record_write(&mut self, offered: usize, accepted: usize) {
-        self.was_full |= accepted < offered;
+    pub fn record_write(&mut self, accepted: usize) {
         self.unsent_bytes = self.unsent_bytes.saturating_sub(accepted);
         if self.unsent_bytes == 0 {
             self.burst_bytes = 0;
@@ -375,7 +378,7 @@ impl Client {
             for frame in &self.unhandled_frames {
                 most += frame.growth_bytes_max(allowances);
             }
-            if self.was_full {
+            if self.has_spilled {
                 most += SPILL_SLACK_BYTES + 3 * allowances.buffer_bytes_max;
             }
         }

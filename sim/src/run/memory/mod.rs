@@ -224,6 +224,12 @@ impl MemoryCount {
         }
     }
 
+    /// Returns true if bytes have been read from a client's socket since the last call.
+    pub fn take_arrival(&mut self, conn: ConnId) -> bool {
+        self.client(conn)
+            .is_some_and(|it| std::mem::take(&mut it.has_arrival))
+    }
+
     fn client(&mut self, conn: ConnId) -> Option<&mut Client> {
         self.clients.get_mut(self.sockets.get(&conn)?)
     }
@@ -352,7 +358,7 @@ impl MemoryCount {
             link.refused_bytes = offered - accepted;
             link.write_bytes_max = link.write_bytes_max.max(offered);
         } else if let Some(client) = self.clients.get_mut(&socket) {
-            client.record_write(offered, accepted);
+            client.record_write(accepted);
             let must_overdraw = std::mem::take(&mut client.must_overdraw);
             if client.usage()[Use::Overdraft] > 0 {
                 self.reach(MemoryProbe::Overdraft);

@@ -77,7 +77,7 @@ pub(super) struct Connection<R: Runtime> {
     pub(super) server: u32,
     pub(super) read: R::Read,
     pub(super) write: R::Write,
-    session: ConnectResponse,
+    pub(super) session: ConnectResponse,
     /// Pending requests.
     in_flight: VecDeque<SentRequest>,
     pub(super) last_zxid: i64,
@@ -560,7 +560,7 @@ fn many<R: Runtime>(actor: &mut Actor<R>, max: usize) -> usize {
     actor.rng.random_range(0..=max)
 }
 
-fn failing_write() -> Request {
+pub(super) fn failing_write() -> Request {
     Request::delete(MISSING, requests::ANY)
 }
 

@@ -16,6 +16,7 @@ mod read_only;
 mod reader;
 mod register;
 mod sessions;
+mod slow;
 mod swarm;
 mod watches;
 
@@ -40,6 +41,7 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Logins => logins::work(actor).await,
         WorkloadKind::Members => members::work(actor).await,
         WorkloadKind::Private => private::work(actor).await,
+        WorkloadKind::Slow => slow::work(actor).await,
         WorkloadKind::Costly => costly::work(actor).await,
         WorkloadKind::Hostile => hostile::work(actor).await,
     }
