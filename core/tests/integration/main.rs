@@ -8,6 +8,7 @@ mod gate;
 mod guesses;
 mod hostile;
 mod identities;
+mod probes;
 mod quotas;
 mod rejoin;
 mod removal;

@@ -7,8 +7,8 @@ use crate::listing::{self, Format, Listing, Part};
 use crate::log_level;
 use crate::metrics::{rows, snake_case};
 use crate::server_stats::{
-    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, is_serving, is_standalone, mean_ms, mode, ms,
-    node_count, op_name, outstanding, proposal_bytes, unix_ms, votes,
+    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, mean_ms, ms, node_count, op_name,
+    outstanding, proposal_bytes, server_state, unix_ms, votes,
 };
 use gamekeeper_config::{MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::event::Role;
@@ -72,16 +72,13 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
             None,
         );
     };
-    let needs_service = !matches!(
-        command,
-        "environment"
-            | "get_trace_mask"
-            | "log_level"
-            | "monitor"
-            | "system_properties"
-            | "zabstate"
-    );
-    if needs_service && !is_serving(server) {
+    let is_available = match command {
+        "environment" | "get_trace_mask" | "log_level" | "monitor" | "system_properties"
+        | "zabstate" => true,
+        "server_stats" | "stats" => server.mode().is_some(),
+        _ => server.is_serving(),
+    };
+    if !is_available {
         return (
             object(&json!({"command": name, "error": NOT_SERVING}), Vec::new()),
             None,
@@ -285,7 +282,7 @@ fn server_stats(cfg: &ZooCfg, server: &Server, now: Now) -> Value {
         "version": full_version(),
         "read_only": server.clients().is_read_only(),
         "server_stats": {
-            "server_state": mode(server),
+            "server_state": server_state(server),
             "packets_received": traffic.received,
             "packets_sent": traffic.sent,
             "outstanding_requests": outstanding(server),
@@ -320,7 +317,7 @@ fn leader(server: &Server) -> Option<ServerId> {
 /// Whether the server leads, follows or observes in an ensemble. ZooKeeper reports details of the
 /// ensemble only in these states.
 fn is_peer(server: &Server) -> bool {
-    server.role().serves() && !is_standalone(server)
+    server.role().serves() && !server.is_standalone()
 }
 
 fn client_address(member: &Member) -> Option<String> {

@@ -8,8 +8,8 @@ use crate::environment::ENVIRONMENT;
 use crate::listing::{self, Format, Listing, Part, WatchCounts};
 use crate::metrics;
 use crate::server_stats::{
-    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, is_serving, mean_ms, mode, ms, node_count,
-    op_name, outstanding, pending_changes, proposal_bytes, unix_ms,
+    NOT_SERVING, TRACE_MASK, dir_sizes, full_version, mean_ms, ms, node_count, op_name,
+    outstanding, pending_changes, proposal_bytes, server_state, unix_ms,
 };
 use gamekeeper_config::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
@@ -39,7 +39,11 @@ pub fn respond(
         return Some((Listing::new(vec![text.into()]), None));
     }
     let read_only = server.clients().is_read_only();
-    let serves = is_serving(server);
+    // Rollouts wait for `srvr` or `stat`. The other commands must show why a server has no mode.
+    let serves = match word {
+        "srvr" | "stat" => server.mode().is_some(),
+        _ => server.is_serving(),
+    };
     if serves && let Some(parts) = list(word, server) {
         return Some((Listing::new(parts), None));
     }
@@ -166,7 +170,7 @@ fn write_totals(out: &mut String, server: &Server) -> Written {
     writeln!(out, "Connections: {}", server.clients().conns().len())?;
     writeln!(out, "Outstanding: {}", outstanding(server))?;
     writeln!(out, "Zxid: {}", server.database().last_zxid())?;
-    writeln!(out, "Mode: {}", mode(server))?;
+    writeln!(out, "Mode: {}", server_state(server))?;
     writeln!(out, "Node count: {}", node_count(server))?;
     if let Some([last, min, max]) = proposal_bytes(server) {
         writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}")?;

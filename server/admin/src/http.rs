@@ -19,7 +19,6 @@ mod feature_level;
 
 use crate::certificates::Certificates;
 use crate::listing::{CHUNK_BYTES, Listing};
-use crate::server_stats::readiness;
 use crate::{admin_commands, metrics};
 use bytes::Bytes;
 use gamekeeper_config::{Commands, HttpPort, ZooCfg};
@@ -240,7 +239,7 @@ impl Admin {
         }
         match path {
             "/healthz" => text(StatusCode::OK, "ok"),
-            "/readyz" => match self.ask(|server, now| (readiness(server, now), None)).await {
+            "/readyz" => match self.ask(|server, now| (server.readiness(now), None)).await {
                 Some(Ok(())) => text(StatusCode::OK, "ok"),
                 Some(Err(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, &reason),
                 None => not_responding(),
@@ -288,7 +287,7 @@ impl Admin {
             let checked = if is_open {
                 Ok(())
             } else {
-                readiness(server, now)
+                server.readiness(now)
             };
             (checked, None)
         });
@@ -360,7 +359,7 @@ impl Admin {
         let cfg = Arc::clone(&self.cfg);
         let store = self.store;
         let runtime = Handle::current();
-        let ready = self.ask(|server, now| (readiness(server, now), None));
+        let ready = self.ask(|server, now| (server.readiness(now), None));
         let is_ready = ready.await.ok_or_else(not_responding)?.is_ok();
         let until_done = Arc::clone(download);
         let taken = spawn_blocking(move || {

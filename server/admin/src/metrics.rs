@@ -5,8 +5,7 @@
 
 use crate::process::Usage;
 use crate::server_stats::{
-    full_version, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state,
-    proposal_bytes,
+    full_version, mean_ms, ms, node_count, outstanding, peer_state, proposal_bytes, server_state,
 };
 use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{Limit, Mono, Now};
@@ -26,6 +25,7 @@ approximate_data_size: bytes of paths and data
 auth_failed_count: authentication attempts that failed or looked like password guesses
 auth_throttled_count: authentication attempts that were throttled after too many from their address
 avg_latency: mean request latency, ms
+awaits_admission: 1 while this server is a participant that cannot vote until a leader admits it
 bytes_received_count: bytes received from clients
 commit_count: transactions applied
 connection_drop_count: connections that failed or were closed by the client
@@ -172,6 +172,10 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("global_sessions", json!(database.sessions().len())),
         ("local_sessions", json!(0)),
         ("quorum_size", json!(server.roles().voters.len())),
+        (
+            "awaits_admission",
+            json!(u8::from(server.awaits_admission())),
+        ),
         ("membership_problems", json!(server.problems(now).len())),
         ("feature_level", json!(level.0)),
         ("feature_level_max", json!(server.config().zab.level_max.0)),
@@ -343,9 +347,9 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
     let version = json!(full_version());
     let mut rows = vec![
         ("version".to_string(), version),
-        ("server_state".to_string(), json!(mode(server))),
+        ("server_state".to_string(), json!(server_state(server))),
     ];
-    if !is_standalone(server) {
+    if !server.is_standalone() {
         rows.push(("peer_state".to_string(), json!(peer_state(server))));
     }
     for (name, metric) in metrics(server, now) {

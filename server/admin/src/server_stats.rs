@@ -3,9 +3,9 @@
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::time::NS_PER_MS;
-use gamekeeper_core::base::{Mono, Now, Problem};
+use gamekeeper_core::base::{Mono, Now, ServerId};
 use gamekeeper_core::proto::OpCode;
-use gamekeeper_core::server::Server;
+use gamekeeper_core::server::{Mode, Server};
 use gamekeeper_core::service::traffic::Latency;
 use std::fs;
 use std::path::PathBuf;
@@ -26,38 +26,9 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 /// ZooKeeper's default trace mask. Gamekeeper has no trace mask.
 pub const TRACE_MASK: u32 = 306;
 
-/// The maximum time after startup, in ms, during which a follower reports that it is not ready
-/// because a voter has not connected to it yet. Without the delay, a rolling restart that changes
-/// IP addresses could leave a majority whose members cannot reach each other.
-const DNS_CACHE_MS_MAX: u64 = 90_000;
-
-/// Whether the server serves clients, possibly in read-only mode.
-pub fn is_serving(server: &Server) -> bool {
-    server.role().serves() || server.clients().is_read_only()
-}
-
-fn observes(server: &Server) -> bool {
-    !server.roles().voters.contains(&server.config().zab.me)
-}
-
-/// True if ZooKeeper would run in standalone mode: the server is the only member, and either has no
-/// `server.N` line or `standaloneEnabled` is set.
-pub fn is_standalone(server: &Server) -> bool {
-    let roles = server.roles();
-    let is_enabled = server.config().service.members.voters_min > 1;
-    roles.voters.len() + roles.observers.len() == 1 && (is_enabled || server.members().0.is_empty())
-}
-
-/// The server's role in ZooKeeper's terms.
-pub fn mode(server: &Server) -> &'static str {
-    match server.role() {
-        Role::Leading { .. } if is_standalone(server) => "standalone",
-        Role::Leading { .. } => "leader",
-        Role::Observing { .. } if observes(server) => "observer",
-        Role::Following { .. } | Role::Observing { .. } => "follower",
-        _ if server.clients().is_read_only() => "read-only",
-        Role::Recovering | Role::Looking | Role::Electing { .. } | Role::Halted => "looking",
-    }
+/// The value of `server_state`. Probes read it too, so it is `looking` whenever there is no mode.
+pub fn server_state(server: &Server) -> &'static str {
+    server.mode().map_or("looking", Mode::name)
 }
 
 /// This server's role and protocol phase. A voter with a new incarnation observes until it is
@@ -69,7 +40,7 @@ pub fn peer_state(server: &Server) -> &'static str {
     match server.role() {
         Role::Recovering | Role::Looking | Role::Halted => "looking",
         Role::Electing { leader } if leader == zab.me => "leading - synchronization",
-        Role::Electing { .. } if observes(server) => "observing - synchronization",
+        Role::Electing { .. } if !server.is_participant() => "observing - synchronization",
         Role::Electing { .. } => "following - synchronization",
         Role::Leading { .. } => "leading - broadcast",
         Role::Following { .. } => "following - broadcast",
@@ -86,18 +57,21 @@ pub fn votes(server: &Server) -> bool {
 /// Describes the membership changes that this server knows to be incomplete. Until they complete,
 /// stopping a single server may cost the ensemble its quorum.
 pub fn pending_changes(server: &Server) -> Vec<String> {
+    let waits = |id: ServerId| {
+        format!("server {id} cannot vote until it has caught up and the leader has admitted it")
+    };
+    let me = server.config().zab.me;
+    let mut pending = Vec::new();
+    if server.is_serving() && server.awaits_admission() {
+        pending.push(waits(me));
+    }
     let zab = server.zab().filter(|_| server.role().serves());
     let Some(configuration) = zab.and_then(|zab| zab.configuration()) else {
-        return Vec::new();
+        return pending;
     };
-    let mut pending = Vec::new();
     for (id, member) in &configuration.members {
-        // After a disk replacement, the configuration still lists the old incarnation.
-        let is_waiting = *id == server.config().zab.me && !votes(server);
-        if !member.observes && (member.incarnation.is_none() || is_waiting) {
-            pending.push(format!(
-                "server {id} cannot vote until it has caught up and the leader has admitted it"
-            ));
+        if *id != me && !member.observes && member.incarnation.is_none() {
+            pending.push(waits(*id));
         }
     }
     let applied = server.database().configuration();
@@ -105,41 +79,6 @@ pub fn pending_changes(server: &Server) -> Vec<String> {
         pending.push("a reconfiguration is in progress".to_string());
     }
     pending
-}
-
-/// Checks readiness. In a rolling restart, the next server may be restarted once this one is ready.
-///
-/// # Errors
-///
-/// Why the server is not ready. A leader without a quorum keeps its role until it steps down, but
-/// it is not ready, because its clients get no responses.
-pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
-    let measured = server.statistics();
-    let zab = server.zab().filter(|_| server.role().serves());
-    let is_fatal = |problem: &Problem| {
-        zab.is_none() || matches!(problem, Problem::Removed | Problem::Rejoining)
-    };
-    let why = if measured.disk_full {
-        "the disk is full: this server is waiting for free space"
-    } else if server.role() == Role::Recovering {
-        "this server is loading its data"
-    } else if let Some(problem) = server.problems(now).into_iter().find(is_fatal) {
-        return Err(problem.to_string());
-    } else if !zab.is_some_and(|zab| zab.has_quorum_contact(now)) {
-        "this server is not in contact with a quorum"
-    } else if mode(server) == "follower" && !votes(server) {
-        "this server serves clients, but cannot vote until the leader admits its new incarnation"
-    } else if mode(server) == "follower"
-        && ms(now.mono.0) < DNS_CACHE_MS_MAX
-        && let Some(voter) = zab.and_then(|zab| zab.one_way_voters().next())
-    {
-        return Err(format!(
-            "server {voter} has not connected to this server yet: its DNS cache may have an old address"
-        ));
-    } else {
-        return Ok(());
-    };
-    Err(why.to_string())
 }
 
 pub fn ms(ns: u64) -> u64 {
@@ -170,7 +109,9 @@ pub fn node_count(server: &Server) -> usize {
 /// Sizes of the last, the smallest and the largest proposal, if this server is a leader and not
 /// standalone.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
-    let proposer = server.proposer().filter(|_| mode(server) == "leader")?;
+    let proposer = server
+        .proposer()
+        .filter(|_| server.mode() == Some(Mode::Leader))?;
     let sizes = proposer.proposal_bytes();
     Some(sizes.map_or([-1; 3], |sizes| sizes.map(|bytes| bytes as i64)))
 }
@@ -219,34 +160,4 @@ pub fn dir_sizes(cfg: &ZooCfg) -> [u64; 2] {
             .sum()
     };
     [&cfg.data_dir, cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir)].map(size)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use gamekeeper_core::base::{
-        DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, Input, ServerId,
-    };
-    use gamekeeper_core::members::Members;
-    use gamekeeper_core::server::{Machine, Outbox, Output, ServerConfig};
-
-    #[test]
-    fn server_with_a_full_disk_is_not_ready_and_reports_why() {
-        let members = Members::default();
-        let mut server = Server::new(ServerConfig::new(ServerId(1), members, 1000, 1));
-        let now = Now::default();
-        let mut out = Outbox::new();
-        server.start(now, &mut out);
-        while let Some(output) = out.pop() {
-            if let Output::Disk(DiskRequest { token, op, .. }) = output {
-                let result = match op {
-                    DiskOp::List => Ok(DiskValue::Listing(Vec::new())),
-                    _ => Err(DiskError::NoSpace),
-                };
-                server.step(now, Input::Disk(DiskDone { token, result }), &mut out);
-            }
-        }
-        let why = readiness(&server, now).expect_err("it cannot write");
-        assert!(why.contains("the disk is full"), "{why}");
-    }
 }

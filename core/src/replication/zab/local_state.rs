@@ -204,6 +204,16 @@ impl LocalState {
         all.find(|configuration| configuration.zxid <= self.committed())
     }
 
+    /// The configurations that may be in force: the last one that is known to be committed, if any,
+    /// and all later ones.
+    pub(super) fn possible_configurations(&self) -> impl Iterator<Item = &Configuration> {
+        let oldest = self
+            .committed_configuration()
+            .map_or(Zxid::ZERO, |it| it.zxid);
+        let all = self.configurations().map(Arc::as_ref);
+        all.take_while(move |configuration| configuration.zxid >= oldest)
+    }
+
     /// The feature level of the last configuration in the log, committed or not. A server can
     /// follow this one only if its release supports that level.
     pub(super) fn level(&self) -> FeatureLevel {

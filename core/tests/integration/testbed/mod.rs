@@ -424,6 +424,11 @@ impl Cluster {
         self.execute(to, out);
     }
 
+    /// Advances the clock by `ms`, and handles no input.
+    pub fn advance_clock(&mut self, ms: u64) {
+        self.now.mono = self.now.mono.plus_ms(ms);
+    }
+
     /// Advances the clock by `ms`, from deadline to deadline.
     pub fn run(&mut self, ms: u64) {
         let end = self.now.mono.plus_ms(ms);

@@ -2,6 +2,7 @@
 //! Apache ZooKeeper 3.8.
 
 use crate::binary::{Site, gamekeeper, run};
+use crate::deployment::{assert_nodes, bootstrap, hosts, kill_all, start_all, wait_until};
 use crate::free_addr::free_addr;
 use crate::operator::{command, get};
 use serde_json::json;
@@ -57,6 +58,37 @@ fn commands_agree_with_zookeeper_with_and_without_a_quorum() {
     }
     assert!(server.ask("conf").ends_with("peerType=0\n"));
     assert_eq!(run(&["status", &first.cfg()]).0, Some(1));
+}
+
+#[test]
+fn without_a_quorum_only_an_empty_voter_has_no_mode_and_it_reports_why() {
+    let all = hosts::<3>();
+    bootstrap(&all, "readonlymode.enabled=true");
+    kill_all(&all);
+    let [intact, empty, _] = &all;
+    empty.wipe();
+    for host in [intact, empty] {
+        host.start();
+        wait_until("read-only mode", || host.ask("isro") == "ro");
+    }
+    assert!(intact.ask("srvr").contains("Mode: read-only\n"));
+    assert_eq!(intact.metric("awaits_admission"), Some(0));
+    for word in ["srvr", "stat"] {
+        assert!(empty.ask(word).starts_with(NOT_SERVING), "{word}");
+        assert_eq!(command(empty.admin, word)["error"], NOT_SERVING);
+    }
+    assert!(empty.ask("mntr").contains("zk_server_state\tlooking\n"));
+    assert_eq!(empty.metric("awaits_admission"), Some(1));
+    assert_eq!(command(empty.admin, "ruok")["error"], json!(null));
+    let (code, text) = intact.run("status", &[]);
+    assert!(
+        code == Some(1) && text.contains("server 2 cannot vote"),
+        "{text}"
+    );
+
+    start_all(&all[2..]);
+    wait_until("a mode", || empty.ask("srvr").contains("Mode: "));
+    assert_nodes(&all, &["data"]);
 }
 
 #[test]
