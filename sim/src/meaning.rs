@@ -89,6 +89,8 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit (a sole voter: maxSessionTimeout), and joins no election", "a disk timeout that is reset by an unrelated event"),
     ("RepairNeedsQuorum", "a server without its log changes no file until a leader has had a quorum without it", "a repair that trusts a leader whose quorum is gone"),
     ("RejoinsBeforeListening", "a server that has lost data opens its client port only once it has caught up and, if it is a voter, has been readmitted", "a port that opens at the start, after the repair, or after a restart during the repair"),
+    ("ProbeImpliesVote", "a participant that has lost its data passes neither `srvr` nor `/readyz` until its readmission is committed", "a probe that only asks whether the server serves clients"),
+    ("RolloutKeepsQuorum", "a rollout that replaces the next disk as soon as the previous server passes its probe keeps a quorum", "a probe that passes before its server votes"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("BoundedBatch", "a leader expires sessions and deletes their ephemeral nodes in batches of limited size", "a loop that ignores its limit"),

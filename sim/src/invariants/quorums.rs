@@ -43,6 +43,13 @@ impl Quorums {
         self.replicas.get(&replica.server) == Some(replica)
     }
 
+    /// True if either side of the last committed configuration has a lost replica of this server.
+    pub fn counts_on_lost_replica(&self, server: ServerId) -> bool {
+        let committed = self.logs.configuration_at(self.committed).into_iter();
+        let mut voters = committed.flat_map(|(_, it)| &it.voter_sets).flatten();
+        voters.any(|voter| voter.server == server && !self.exists(voter))
+    }
+
     pub fn configuration_count(&self) -> usize {
         self.logs.configurations.len()
     }
@@ -288,6 +295,26 @@ mod tests {
             }
             assert_eq!(commit(&mut quorums, z(1, 2), &holders), expected);
         }
+    }
+
+    #[test]
+    fn lost_replica_counts_until_the_final_configuration_is_committed() {
+        let mut quorums = ensemble();
+        recover(&mut quorums, 3, 7);
+        assert!(!quorums.counts_on_lost_replica(ServerId(2)));
+        let mut admitted = voters(&[1, 2]);
+        admitted.voter_sets[0].insert(quorums.replicas[&ServerId(3)]);
+        let mut joint = voters(&[1, 2, 3]);
+        joint.voter_sets.extend(admitted.voter_sets.clone());
+        for (zxid, next) in [(z(1, 1), joint), (z(1, 2), admitted)] {
+            quorums.proposed(by(1), zxid, 0).unwrap();
+            for server in [1, 2] {
+                quorums.configured(by(server), zxid, &next).unwrap();
+            }
+            assert!(quorums.counts_on_lost_replica(ServerId(3)));
+            commit(&mut quorums, zxid, &[1, 2]).unwrap();
+        }
+        assert!(!quorums.counts_on_lost_replica(ServerId(3)));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::releases::Releases;
 use crate::exemption::Exemption;
-use crate::scenario::Operator;
+use crate::scenario::{HealthProbe, Operator};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_reports::rundir::Cluster;
@@ -55,6 +55,13 @@ impl ServerFile {
     }
 }
 
+/// One step of a rollout: a server gets an empty disk, and must then pass a probe.
+#[derive(Clone, Copy, Debug)]
+pub struct Replacement {
+    pub server: ServerId,
+    pub probe: HealthProbe,
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Deployment {
     pub settings: Operator,
@@ -69,6 +76,8 @@ pub struct Deployment {
     pub moving: Option<ServerId>,
     /// The machine that runs `gamekeeper recover` instead of the server at its next start.
     pub recovering: Option<ServerId>,
+    /// The replacement for which a rollout waits.
+    pub replacement: Option<Replacement>,
     pub releases: Releases,
 }
 

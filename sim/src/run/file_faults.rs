@@ -219,7 +219,9 @@ impl ServerFaults for FileFaults {
 
     fn can_lose(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         let is_lost = |id: ServerId| id.0 == server || is_corrupt(id.0);
-        self.state.lock().survives(is_lost)
+        let state = self.state.lock();
+        // A rollout sees only the probe of one server, so it would not wait for another's repair.
+        state.deployment.replacement.is_none() && state.survives(is_lost)
     }
 
     fn suspend_invariants(&mut self) {

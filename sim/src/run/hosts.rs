@@ -1,6 +1,7 @@
 //! Creates the hosts of servers and clients. A server reads its configuration file at each start.
 
 use super::cpu::{Cpu, WorkNs, compute};
+use super::health_probes::HealthProbes;
 use super::heartbeat_check::HeartbeatCheck;
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
@@ -189,6 +190,7 @@ impl WorldBuilder {
             heartbeats: heartbeats.clone(),
             sync_checks,
             reconfig_checks: ReconfigChecks::new(server, state.clone()),
+            health_probes: HealthProbes::new(server, state.clone()),
             removal_check: RemovalCheck::new(server, state.clone()),
             watch_checks: WatchChecks::new(server, state.clone(), watch_limits),
             release_checks: ReleaseChecks::new(server, state.clone(), level_max),

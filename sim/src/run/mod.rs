@@ -12,6 +12,7 @@
 //! | `divergence` | disk rollbacks and clones, whose effect the servers must report |
 //! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
+//! | `health_probes` | when `srvr` and `/readyz` pass |
 //! | `file_faults` | corrupts the files of a server |
 //! | [`disk_corruption`] | which durable bytes may be corrupted |
 //! | `disk_use` | what servers may keep on their disks |
@@ -52,6 +53,7 @@ mod evaluate;
 mod execute;
 mod file_faults;
 mod file_writes;
+mod health_probes;
 mod healthy_clients;
 mod healthy_learners;
 mod healthy_quorum;

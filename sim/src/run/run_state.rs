@@ -53,6 +53,8 @@ pub enum Signal {
     IoError(ServerId),
     /// A server stopped at the crash point it was armed for.
     CrashPoint(ServerId),
+    /// The health probe for which a rollout waits has passed.
+    ProbePassed,
     InvariantViolated,
 }
 
@@ -67,6 +69,8 @@ pub struct ServerStatus {
     /// True if a fault has removed the log at some time.
     pub has_lost_log: bool,
     pub(super) rejoin: RejoinCheck,
+    /// This process has passed the health probe for which a rollout waits.
+    pub has_passed_probe: bool,
     /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
     /// The recovery in progress has discarded a corrupt log that the snapshot covers.
@@ -300,6 +304,7 @@ impl RunStateHandle {
         let status = state.status(server);
         status.role = None;
         status.applied = None;
+        status.has_passed_probe = false;
         status.rejects_growth = false;
         status.reached.clear();
         status.hindrances.clear();

@@ -1,6 +1,7 @@
 //! A server whose inputs and outputs are monitored.
 
 use super::cpu::Cpu;
+use super::health_probes::HealthProbes;
 use super::heartbeat_check::HeartbeatCheck;
 use super::hindrances::HindranceMonitor;
 use super::leaks::LeakCheck;
@@ -40,6 +41,7 @@ pub struct SimMachine {
     pub heartbeats: HeartbeatCheck,
     pub sync_checks: SyncChecks,
     pub reconfig_checks: ReconfigChecks,
+    pub health_probes: HealthProbes,
     pub removal_check: RemovalCheck,
     pub watch_checks: WatchChecks,
     pub release_checks: ReleaseChecks,
@@ -109,6 +111,7 @@ impl Machine for SimMachine {
             .input(now_ns, now.mono, &self.server, &input, peer);
         self.peer_checks.input(&input);
         self.release_checks.input(&input);
+        self.health_probes.check(&self.server, now);
         if let Some(forged) = forge_write(now, &input) {
             self.server.step(now, forged, out);
         }
@@ -127,6 +130,7 @@ impl Machine for SimMachine {
         self.sync_checks.step(now_ns, &input, &self.server, out);
         self.reconfig_checks
             .step(now.mono, &input, &self.server, out);
+        self.health_probes.notify_operator(&self.server, now);
         self.removal_check.step(&input, &self.server, out);
         self.watch_checks.step(&input, &self.server, out);
         self.limit_checks.step(now.mono, &self.server, out);

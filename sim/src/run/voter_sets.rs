@@ -137,6 +137,11 @@ impl RunState {
             .then(|| VoterSet::majority_of(self.deployment.desired.voters.clone()))
     }
 
+    /// True if every configuration that may be in force has a quorum of intact replicas.
+    pub(super) fn has_intact_quorum(&self) -> bool {
+        self.voter_sets().iter().all(|set| set.is_met(|_| true))
+    }
+
     /// True if the current and the desired voters keep a quorum without the servers that are lost.
     pub(super) fn survives(&self, is_lost: impl Fn(ServerId) -> bool) -> bool {
         let is_available = |id| !is_lost(id) && !self.deployment.absent.contains(&id);

@@ -19,7 +19,7 @@ pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, s
 pub(crate) use constraints::needs_large_limits;
 pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
-pub use operator::{Action, Aim, Divergence, Operator, PlannedAction};
+pub use operator::{Action, Aim, Divergence, HealthProbe, Operator, PlannedAction};
 pub use profile::Feature;
 pub use types::{
     AimedFaults, Kind, PeerLinks, RecoveryStage, Settings, Sizes, Start, Timing, Workload,

@@ -18,6 +18,10 @@ const OPERATED_PERMILLE: u64 = 800;
 const NO_WARMUP_PERMILLE: u64 = 400;
 /// Share of the operator plans that have upgrades.
 const UPGRADE_PERMILLE: u64 = 400;
+/// Share of the operator plans that replace all disks.
+const ROLLOUT_PERMILLE: u64 = 120;
+/// The same share in read-only mode, in which a server can pass `srvr` without a leader.
+const READ_ONLY_ROLLOUT_PERMILLE: u64 = 600;
 /// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
 /// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
@@ -128,6 +132,8 @@ pub enum Action {
     MoveAll {},
     /// Replaces a disk and keeps the file. Prefers a server whose stale file lists only itself.
     ReplaceDisk { target: Target },
+    /// Replaces the disk of each voter in turn, as soon as the previous voter passes the probe.
+    ReplaceAllDisks { probe: HealthProbe },
     /// Starts a server several times without its `server.N` lines, and then corrects the file.
     Standalone {
         target: Target,
@@ -161,6 +167,21 @@ pub enum Action {
         #[serde(default)]
         rollbacks: u16,
     },
+}
+
+/// What a rollout waits for before it continues with the next server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum HealthProbe {
+    /// `srvr` reports a `Mode`, as `zkServer.sh status` requires.
+    Srvr,
+    /// `/readyz` succeeds.
+    Readyz,
+}
+
+impl HealthProbe {
+    pub const ALL: [HealthProbe; 2] = [HealthProbe::Srvr, HealthProbe::Readyz];
 }
 
 /// A fault that is timed to a reconfiguration. It hits the next server that creates a configuration
@@ -259,6 +280,7 @@ pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Fe
         let keeps_voters = names_servers || named.iter().any(|it| it.depends_on_voters());
         let is_set = |key: &str| file.has_key(key) || key == "cluster.voters" && keeps_voters;
         generate_plan(scenario, &is_set);
+        add_rollout(scenario);
     }
 }
 
@@ -356,6 +378,28 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             aim: None,
         });
     }
+}
+
+/// Adds a rollout of empty disks to some plans. It begins early, while most ensembles are intact.
+fn add_rollout(scenario: &mut Scenario) {
+    let rng = &mut fork(scenario.seed, "rollout");
+    let permille = if scenario.settings.has(Feature::ReadOnlyMode) {
+        READ_ONLY_ROLLOUT_PERMILLE
+    } else {
+        ROLLOUT_PERMILLE
+    };
+    let faults_ms = scenario.phases.faults_ms.min(MS_MAX);
+    if scenario.cluster.voters < 3 || faults_ms == 0 || !rng.chance(permille) {
+        return;
+    }
+    let probe = rng.pick(&HealthProbe::ALL);
+    let plan = &mut scenario.settings.operator.plan;
+    plan.push(PlannedAction {
+        at_ms: rng.range(0, faults_ms / 4),
+        action: Action::ReplaceAllDisks { probe },
+        aim: rng.chance(500).then(|| generate_aim(rng)),
+    });
+    plan.sort_by_key(|planned| planned.at_ms);
 }
 
 /// Follows some removals with an addition, because few independent actions undo each other.

@@ -43,6 +43,10 @@ fn check_scenario(path: &Path) {
             let has_diverged = outcome.actions.contains_key("diverge-by-rollback");
             assert!(has_diverged, "{:?}", outcome.skipped);
         }
+        if path.ends_with("rollout-of-empty-disks.toml") {
+            let has_begun = outcome.actions.contains_key("replace-all-disks");
+            assert!(has_begun, "{:?}", outcome.skipped);
+        }
         let is_paused = outcome.exemptions.iter().any(|it| it == "LeaderPaused");
         assert!(is_paused || !path.ends_with("paused-sole-voter.toml"));
     }

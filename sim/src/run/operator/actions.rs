@@ -5,10 +5,10 @@ use super::transfer::Transfer;
 use super::{Operator, Step};
 use crate::exemption::Exemption;
 use crate::run::config::disk_reserve_bytes;
-use crate::run::deployment::{Roster, ServerFile};
+use crate::run::deployment::{Replacement, Roster, ServerFile};
 use crate::run::run_state::RunState;
 use crate::run::voter_sets::VoterSet;
-use crate::scenario::{Action, PlannedAction, Scenario, election_ms_max};
+use crate::scenario::{Action, HealthProbe, PlannedAction, Scenario, election_ms_max};
 use gamekeeper_core::base::{FeatureLevel, ServerId};
 use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_runner::plan::{Fault, KillMode, Target};
@@ -81,6 +81,7 @@ impl Situation<'_> {
             Action::ChangeRole { target } => self.change_role(self.member(target)),
             Action::StartRemoved { all } => self.start_removed(all),
             Action::ReplaceDisk { target } => self.replace_disk(self.member(target)),
+            Action::ReplaceAllDisks { probe } => self.replace_all_disks(probe),
             Action::Standalone {
                 target,
                 starts,
@@ -393,6 +394,32 @@ impl Situation<'_> {
             Step::AwaitClaim { server, witness },
         ];
         steps.extend(self.reinstate(server));
+        Ok(steps)
+    }
+
+    /// Begins a rollout on an intact ensemble. From then on only the probe protects the quorum.
+    fn replace_all_disks(&mut self, probe: HealthProbe) -> Steps {
+        let voters = self.shuffled(self.current.voters.clone());
+        if voters.len() < 3 {
+            return Err(WRONG_SIZE);
+        }
+        let has_data =
+            |id: &ServerId| self.state.statuses[id].has_served && !self.nemesis.is_corrupt(id.0);
+        if !self.state.are_voters_admitted() || !voters.iter().all(has_data) {
+            return Err(Obstacle::Temporary("a voter lacks data"));
+        }
+        let mut steps = Vec::new();
+        for server in voters {
+            let replacement = Replacement { server, probe };
+            steps.extend([
+                Step::Stop(server),
+                Step::UpdateFile(server),
+                Step::Replace(replacement),
+                self.downtime(),
+                Step::Start(server),
+                Step::AwaitProbe(replacement),
+            ]);
+        }
         Ok(steps)
     }
 

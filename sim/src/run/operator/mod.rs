@@ -11,7 +11,7 @@ pub(super) mod copy;
 mod recovery;
 mod transfer;
 
-use super::deployment::ServerFile;
+use super::deployment::{Replacement, ServerFile};
 use super::hosts::WorldBuilder;
 use super::run_state::RunState;
 use crate::exemption::Exemption;
@@ -43,6 +43,10 @@ enum Step {
     Stop(ServerId),
     Start(ServerId),
     Wipe(ServerId),
+    /// Wipes a stopped server in a rollout, without asking whether a quorum remains.
+    Replace(Replacement),
+    /// Waits without a timeout until the replaced server passes its probe.
+    AwaitProbe(Replacement),
     /// Wipes a stopped server if its directory belongs to another ensemble.
     WipeIfInOtherEnsemble(ServerId),
     /// Restarts a server with an empty directory if it has joined another ensemble.
@@ -170,6 +174,9 @@ impl Operator {
             Some(Step::AwaitClient) => {
                 format!("waits for its requests to complete (desired voters: {voters:?})")
             }
+            Some(Step::AwaitProbe(Replacement { server, probe })) => {
+                format!("waits for server {server} to pass the probe `{probe}`")
+            }
             step => format!("performs {step:?}"),
         }
     }
@@ -187,6 +194,11 @@ impl Operator {
         self.plan.clear();
         self.aim = None;
         self.are_faults_over = true;
+        // A rollout ends with its current server, because the time for recovery covers only one.
+        let is_probe = |step: &Step| matches!(step, Step::AwaitProbe(_));
+        if let Some(at) = self.steps.iter().position(is_probe) {
+            self.steps.truncate(at + 1);
+        }
     }
 
     /// The time at which [`Operator::step`] must be called next.
@@ -348,6 +360,18 @@ impl Operator {
             }
             Step::Start(server) => nemesis.start_server(server.0, *injector),
             Step::Wipe(server) => nemesis.wipe(server.0, *injector),
+            Step::Replace(replacement) => {
+                nemesis.wipe(replacement.server.0, *injector);
+                self.state().deployment.replacement = Some(*replacement);
+                self.check_rollout(replacement.server);
+            }
+            Step::AwaitProbe(Replacement { server, probe }) => {
+                if !self.state().status(*server).has_passed_probe {
+                    return false;
+                }
+                self.state().deployment.replacement = None;
+                self.log(self.host(*server), format_args!("`{probe}` passes"));
+            }
             Step::WipeIfInOtherEnsemble(server) => {
                 if self.state().invariants.is_in_other_ensemble(*server) {
                     self.state().exemptions.grant(Exemption::OtherEnsembleWiped);
@@ -480,6 +504,20 @@ impl Operator {
             Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
         }
         true
+    }
+
+    /// Checks `RolloutKeepsQuorum` after a wipe. The liveness checks would excuse the stall, because
+    /// they require progress only of a healthy quorum.
+    fn check_rollout(&self, wiped: ServerId) {
+        let state = self.state();
+        if state.invariants.is_suspended() || state.has_intact_quorum() {
+            return;
+        }
+        let what = "gets an empty disk after the previous server has passed its probe, and no quorum remains";
+        let mut records = vec![state.source(wiped, self.now_ns()).cite(what.to_string())];
+        records.extend(state.describe([]));
+        drop(state);
+        self.builder.state.violated("RolloutKeepsQuorum", records);
     }
 
     fn write(&self, server: ServerId, file: ServerFile) {

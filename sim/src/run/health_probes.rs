@@ -1,0 +1,84 @@
+//! Evaluates a server's real health probes, for the operator's rollouts and for an invariant.
+//!
+//! `ProbeImpliesVote`: a participant passes no probe while the last committed configuration gives its
+//! vote to an incarnation that it has lost, because a rollout would then replace the next disk.
+
+use super::run_state::{RunState, RunStateHandle, Signal};
+use crate::scenario::HealthProbe;
+use gamekeeper_core::base::{Now, ServerId};
+use gamekeeper_core::replication::zab::Zab;
+use gamekeeper_core::server::Server;
+
+fn passes(probe: HealthProbe, server: &Server, now: Now) -> bool {
+    match probe {
+        HealthProbe::Srvr => {
+            server.zab().is_some_and(Zab::is_client_port_open) && server.mode().is_some()
+        }
+        HealthProbe::Readyz => server.readiness(now).is_ok(),
+    }
+}
+
+/// The probes of one process.
+pub struct HealthProbes {
+    id: ServerId,
+    state: RunStateHandle,
+    /// The probe for which a rollout waits.
+    awaited: Option<HealthProbe>,
+    /// The process has served with its vote, or without needing one. Only a later process can lose it.
+    is_settled: bool,
+}
+
+impl HealthProbes {
+    pub fn new(id: ServerId, state: RunStateHandle) -> HealthProbes {
+        let replacement = state.lock().deployment.replacement;
+        HealthProbes {
+            id,
+            state,
+            awaited: replacement.filter(|it| it.server == id).map(|it| it.probe),
+            is_settled: false,
+        }
+    }
+
+    /// Checks `ProbeImpliesVote`. It runs before a step, because the invariants learn of the previous
+    /// step's commits only when its outputs are executed.
+    pub fn check(&mut self, server: &Server, now: Now) {
+        if self.is_settled || !server.is_serving() {
+            return;
+        }
+        if !self.state.lock().has_lost_vote(self.id) {
+            self.is_settled = server.role().serves();
+            return;
+        }
+        // A stale file may call a voter an observer. A rollout installs current files.
+        if self.awaited.is_none() && !server.is_participant() {
+            return;
+        }
+        let mut probes = HealthProbe::ALL.into_iter();
+        if let Some(probe) = probes.find(|probe| passes(*probe, server, now)) {
+            let what = format!(
+                "passes the probe `{probe}`, although its vote still belongs to an incarnation that it has lost"
+            );
+            self.state.violated_by(self.id, "ProbeImpliesVote", what);
+        }
+    }
+
+    /// Wakes the operator after the first step in which the awaited probe passes. Polling would miss
+    /// an admission that takes only three fast commits.
+    pub fn notify_operator(&mut self, server: &Server, now: Now) {
+        let passed = self.awaited.take_if(|probe| passes(*probe, server, now));
+        if passed.is_some() {
+            self.state.lock().status(self.id).has_passed_probe = true;
+            self.state.signal(Signal::ProbePassed);
+        }
+    }
+}
+
+impl RunState {
+    /// True if the last committed configuration counts on an incarnation that the server has lost.
+    fn has_lost_vote(&self, server: ServerId) -> bool {
+        let invariants = &self.invariants;
+        !invariants.is_suspended()
+            && !invariants.is_in_other_ensemble(server)
+            && (invariants.main()).is_some_and(|main| main.quorums.counts_on_lost_replica(server))
+    }
+}
