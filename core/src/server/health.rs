@@ -62,11 +62,14 @@ impl Server {
     /// probes, because the operator waits for them before the reconfiguration.
     pub fn awaits_admission(&self) -> bool {
         match self.role() {
-            Role::Leading { .. } | Role::Following { .. } => false,
+            Role::Following { .. } => false,
             Role::Observing { .. } => self.is_participant(),
-            Role::Recovering | Role::Looking | Role::Electing { .. } | Role::Halted => {
-                self.zab().is_some_and(Zab::may_need_admission)
-            }
+            // A new incarnation can win an election under the joint configuration of its admission.
+            Role::Leading { .. }
+            | Role::Recovering
+            | Role::Looking
+            | Role::Electing { .. }
+            | Role::Halted => self.zab().is_some_and(Zab::may_need_admission),
         }
     }
 

@@ -83,6 +83,22 @@ fn the_leaders_disk_can_be_replaced_while_a_voter_has_only_the_joint_configurati
 }
 
 #[test]
+fn a_voter_that_is_elected_during_its_admission_has_no_mode_until_it_is_complete() {
+    let (mut c, _) = Cluster::with_leader(3);
+    // The highest id wins an election among equal logs.
+    let id = ServerId(3);
+    replace_disk(&mut c, id);
+    run_to(&mut c, |c| is_joint(c, id));
+    let previous = c.leader().expect("it leads");
+    c.crash(previous);
+    c.boot(previous);
+    run_to(&mut c, |c| c.leader() == Some(id));
+    assert_eq!(c.server(id).mode(), None);
+    assert!(c.server(id).readiness(c.now()).is_err());
+    run_to(&mut c, |c| c.server(id).mode() == Some(Mode::Leader));
+}
+
+#[test]
 fn an_initial_voter_is_read_only_even_if_it_has_recorded_no_commit() {
     let mut c = Cluster::new(3);
     let id = ServerId(1);
@@ -103,6 +119,7 @@ fn a_readmitted_voter_is_read_only() {
 fn a_voter_whose_admission_may_be_uncommitted_has_no_mode() {
     let (mut c, leader) = Cluster::with_leader(3);
     let id = begin_admission(&mut c, leader);
+    run_to(&mut c, |c| !is_joint(c, id));
     c.pause(leader);
     c.run(2 * LOG_MARK_MS);
     assert_eq!(restart_alone(&mut c, id), None);

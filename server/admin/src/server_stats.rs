@@ -109,9 +109,8 @@ pub fn node_count(server: &Server) -> usize {
 /// Sizes of the last, the smallest and the largest proposal, if this server is a leader and not
 /// standalone.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
-    let proposer = server
-        .proposer()
-        .filter(|_| server.mode() == Some(Mode::Leader))?;
+    let leads = matches!(server.role(), Role::Leading { .. }) && !server.is_standalone();
+    let proposer = server.proposer().filter(|_| leads)?;
     let sizes = proposer.proposal_bytes();
     Some(sizes.map_or([-1; 3], |sizes| sizes.map(|bytes| bytes as i64)))
 }
