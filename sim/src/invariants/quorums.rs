@@ -35,6 +35,7 @@ impl Quorums {
     /// Forgets the replica of a server that has lost its data directory.
     pub fn forget(&mut self, server: ServerId) {
         self.replicas.remove(&server);
+        self.used.remove(&server);
     }
 
     /// True if the replica's server still has the replica's incarnation, according to the server's
@@ -48,6 +49,12 @@ impl Quorums {
         let committed = self.logs.configuration_at(self.committed).into_iter();
         let mut voters = committed.flat_map(|(_, it)| &it.voter_sets).flatten();
         voters.any(|voter| voter.server == server && !self.exists(voter))
+    }
+
+    /// Whether the server is an incoming voter of the last configuration in its log, if it has one.
+    pub fn is_voter_in_own_log(&self, server: ServerId) -> Option<bool> {
+        let (_, used) = self.used.get(&server)?;
+        Some(used.voter_sets.last()?.iter().any(|it| it.server == server))
     }
 
     pub fn configuration_count(&self) -> usize {

@@ -24,6 +24,9 @@ pub struct HealthProbes {
     state: RunStateHandle,
     /// The probe for which a rollout waits.
     awaited: Option<HealthProbe>,
+    /// The file with which the process has started lists it as a participant.
+    is_listed: bool,
+    has_logged_joint: bool,
     /// The process has served with its vote, or without needing one. Only a later process can lose it.
     is_settled: bool,
 }
@@ -31,11 +34,16 @@ pub struct HealthProbes {
 impl HealthProbes {
     pub fn new(id: ServerId, state: RunStateHandle) -> HealthProbes {
         let replacement = state.lock().deployment.replacement;
+        let is_listed = state.lock().deployment.files[&id]
+            .voters()
+            .any(|it| it == id);
         HealthProbes {
             id,
             state,
             awaited: replacement.filter(|it| it.server == id).map(|it| it.probe),
             is_settled: false,
+            is_listed,
+            has_logged_joint: false,
         }
     }
 
@@ -49,8 +57,8 @@ impl HealthProbes {
             self.is_settled = server.role().serves();
             return;
         }
-        // A stale file may call a voter an observer. A rollout installs current files.
-        if self.awaited.is_none() && !server.is_participant() {
+        // A stale file or log may call a voter an observer. A rollout installs current files.
+        if self.awaited.is_none() && !self.knows_its_role() {
             return;
         }
         let mut probes = HealthProbe::ALL.into_iter();
@@ -62,13 +70,31 @@ impl HealthProbes {
         }
     }
 
-    /// Wakes the operator after the first step in which the awaited probe passes. Polling would miss
-    /// an admission that takes only three fast commits.
+    /// True if the server's log, or the file of an empty server, makes it a voter.
+    fn knows_its_role(&self) -> bool {
+        let state = self.state.lock();
+        let main = state.invariants.main();
+        main.and_then(|main| main.quorums.is_voter_in_own_log(self.id))
+            .unwrap_or(self.is_listed)
+    }
+
+    /// Wakes the operator as soon as the admission begins, and as soon as the awaited probe passes.
+    /// Polling would miss an admission that takes only three fast commits.
     pub fn notify_operator(&mut self, server: &Server, now: Now) {
+        let is_joint = |zab: &Zab| zab.configuration().is_some_and(|last| last.is_joint());
+        if self.awaited.is_some()
+            && !self.has_logged_joint
+            && server.role().serves()
+            && server.zab().is_some_and(is_joint)
+        {
+            self.has_logged_joint = true;
+            self.state.lock().status(self.id).is_being_admitted = true;
+            self.state.signal(Signal::RolloutProgress);
+        }
         let passed = self.awaited.take_if(|probe| passes(*probe, server, now));
         if passed.is_some() {
             self.state.lock().status(self.id).has_passed_probe = true;
-            self.state.signal(Signal::ProbePassed);
+            self.state.signal(Signal::RolloutProgress);
         }
     }
 }

@@ -533,7 +533,7 @@ impl Conductor {
                     self.nemesis
                         .observe_crash_point(now_ns, server.0, &mut self.injector);
                 }
-                Signal::ProbePassed | Signal::InvariantViolated => {}
+                Signal::RolloutProgress | Signal::InvariantViolated => {}
             }
         }
     }

@@ -53,8 +53,8 @@ pub enum Signal {
     IoError(ServerId),
     /// A server stopped at the crash point it was armed for.
     CrashPoint(ServerId),
-    /// The health probe for which a rollout waits has passed.
-    ProbePassed,
+    /// The server for which a rollout waits is being admitted, or has passed its probe.
+    RolloutProgress,
     InvariantViolated,
 }
 
@@ -71,6 +71,8 @@ pub struct ServerStatus {
     pub(super) rejoin: RejoinCheck,
     /// This process has passed the health probe for which a rollout waits.
     pub has_passed_probe: bool,
+    /// This process has logged a joint configuration while a rollout waits for it.
+    pub is_being_admitted: bool,
     /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
     /// The recovery in progress has discarded a corrupt log that the snapshot covers.
@@ -305,6 +307,7 @@ impl RunStateHandle {
         status.role = None;
         status.applied = None;
         status.has_passed_probe = false;
+        status.is_being_admitted = false;
         status.rejects_growth = false;
         status.reached.clear();
         status.hindrances.clear();

@@ -133,7 +133,12 @@ pub enum Action {
     /// Replaces a disk and keeps the file. Prefers a server whose stale file lists only itself.
     ReplaceDisk { target: Target },
     /// Replaces the disk of each voter in turn, as soon as the previous voter passes the probe.
-    ReplaceAllDisks { probe: HealthProbe },
+    ReplaceAllDisks {
+        probe: HealthProbe,
+        /// The leader restarts in the middle of each admission, so the new incarnation may be elected.
+        #[serde(default)]
+        failover: bool,
+    },
     /// Starts a server several times without its `server.N` lines, and then corrects the file.
     Standalone {
         target: Target,
@@ -393,10 +398,11 @@ fn add_rollout(scenario: &mut Scenario) {
         return;
     }
     let probe = rng.pick(&HealthProbe::ALL);
+    let failover = rng.chance(500);
     let plan = &mut scenario.settings.operator.plan;
     plan.push(PlannedAction {
         at_ms: rng.range(0, faults_ms / 4),
-        action: Action::ReplaceAllDisks { probe },
+        action: Action::ReplaceAllDisks { probe, failover },
         aim: rng.chance(500).then(|| generate_aim(rng)),
     });
     plan.sort_by_key(|planned| planned.at_ms);

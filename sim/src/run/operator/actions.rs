@@ -81,7 +81,7 @@ impl Situation<'_> {
             Action::ChangeRole { target } => self.change_role(self.member(target)),
             Action::StartRemoved { all } => self.start_removed(all),
             Action::ReplaceDisk { target } => self.replace_disk(self.member(target)),
-            Action::ReplaceAllDisks { probe } => self.replace_all_disks(probe),
+            Action::ReplaceAllDisks { probe, failover } => self.replace_all_disks(probe, failover),
             Action::Standalone {
                 target,
                 starts,
@@ -398,7 +398,7 @@ impl Situation<'_> {
     }
 
     /// Begins a rollout on an intact ensemble. From then on only the probe protects the quorum.
-    fn replace_all_disks(&mut self, probe: HealthProbe) -> Steps {
+    fn replace_all_disks(&mut self, probe: HealthProbe, failover: bool) -> Steps {
         let voters = self.shuffled(self.current.voters.clone());
         if voters.len() < 3 {
             return Err(WRONG_SIZE);
@@ -417,8 +417,11 @@ impl Situation<'_> {
                 Step::Replace(replacement),
                 self.downtime(),
                 Step::Start(server),
-                Step::AwaitProbe(replacement),
             ]);
+            if failover {
+                steps.extend([Step::AwaitJoint(server), Step::Failover]);
+            }
+            steps.push(Step::AwaitProbe(replacement));
         }
         Ok(steps)
     }

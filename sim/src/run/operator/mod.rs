@@ -45,6 +45,8 @@ enum Step {
     Wipe(ServerId),
     /// Wipes a stopped server in a rollout, without asking whether a quorum remains.
     Replace(Replacement),
+    /// Waits until the replaced server has logged the joint configuration of its admission.
+    AwaitJoint(ServerId),
     /// Waits without a timeout until the replaced server passes its probe.
     AwaitProbe(Replacement),
     /// Wipes a stopped server if its directory belongs to another ensemble.
@@ -364,6 +366,10 @@ impl Operator {
                 nemesis.wipe(replacement.server.0, *injector);
                 self.state().deployment.replacement = Some(*replacement);
                 self.check_rollout(replacement.server);
+            }
+            Step::AwaitJoint(server) => {
+                let status = &self.state().statuses[server];
+                return status.is_being_admitted || status.has_passed_probe;
             }
             Step::AwaitProbe(Replacement { server, probe }) => {
                 if !self.state().status(*server).has_passed_probe {
