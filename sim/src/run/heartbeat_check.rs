@@ -7,10 +7,11 @@
 
 use super::run_state::RunStateHandle;
 use super::server_monitor::{ACK, PROPOSE};
-use gamekeeper_core::base::{LinkKind, Output, ServerId};
+use gamekeeper_core::base::{Input, LinkId, LinkKind, Output, ServerId};
 use gamekeeper_server::hello::{HELLO_BYTES, Hello};
 use gamekeeper_server::wire::{FrameKind, PEER_HEADER_BYTES, split_peer_word};
 use gamekeeper_world::lock;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 
 // The first bytes of messages.
@@ -21,8 +22,12 @@ const PONG: u8 = 18;
 const APP: u8 = 19;
 // The second bytes of the service's messages.
 const WRITE: u8 = 1;
+const OPEN_SESSION: u8 = 2;
+const ATTACH_SESSION: u8 = 3;
+const SYNC: u8 = 4;
 const TOUCH: u8 = 5;
 const TOUCHED: u8 = 11;
+const MARK: u8 = 12;
 
 /// This prefix of a heartbeat includes its round, zxid or timestamp.
 const PREFIX_BYTES: usize = 10;
@@ -60,9 +65,8 @@ struct Written {
 #[derive(Default)]
 struct Stream {
     written: Written,
-    /// The heartbeats that may appear in this stream, each with `written` at the time of its step. Sockets
-    /// do not know their links, so the list includes the heartbeats of other links.
-    expected: Vec<(Heartbeat, Written)>,
+    /// The heartbeats that have not entered the socket, each with `written` at the time of its step.
+    waiting: VecDeque<(Heartbeat, Written)>,
     /// The incomplete header and prefix of the next frame.
     head: Vec<u8>,
     /// What remains of the current frame after its prefix.
@@ -95,10 +99,17 @@ impl Stream {
             let prefix = &self.head[PEER_HEADER_BYTES..];
             self.rest_bytes = length - prefix_bytes;
             self.is_data = kind != FrameKind::Whole
-                || matches!(prefix, [PROPOSE | SNAP_CHUNK, ..] | [APP, WRITE, ..]);
+                || matches!(
+                    prefix,
+                    [PROPOSE | SNAP_CHUNK, ..]
+                        | [APP, WRITE | OPEN_SESSION | ATTACH_SESSION | SYNC | MARK, ..]
+                );
             if !self.is_data {
                 if let Some(heartbeat) = Heartbeat::of(prefix) {
-                    late = late.or(self.check(heartbeat, quantum_bytes));
+                    late = late.or(self.find_late(quantum_bytes));
+                    if let Some(index) = self.waiting.iter().position(|(it, _)| *it == heartbeat) {
+                        self.waiting.remove(index);
+                    }
                 }
                 self.written.other += self.head.len();
             }
@@ -107,15 +118,9 @@ impl Stream {
         late
     }
 
-    fn check(&mut self, heartbeat: Heartbeat, quantum_bytes: usize) -> Option<String> {
-        // Of several equal heartbeats, the last one has waited least.
-        let index = self.expected.iter().rposition(|(it, _)| *it == heartbeat)?;
-        let (_, before) = self.expected[index];
-        let name = heartbeat.name;
-        let passed = self
-            .expected
-            .extract_if(..=index, |(it, _)| it.name == name);
-        passed.for_each(drop);
+    /// Describes the oldest waiting heartbeat, if it is late.
+    fn find_late(&self, quantum_bytes: usize) -> Option<String> {
+        let (Heartbeat { name, .. }, before) = self.waiting.front()?;
         let bytes = self.written.data - before.data;
         let bytes_max = 2 * quantum_bytes + self.written.other - before.other;
         (bytes > bytes_max).then(|| {
@@ -132,13 +137,37 @@ fn fill(head: &mut Vec<u8>, bytes: &mut &[u8], length: usize) -> bool {
     head.len() >= length
 }
 
+/// The streams of one process. Each ends with its socket.
+#[derive(Default)]
+struct Streams {
+    /// The sockets whose link is not known, each with the hello that it has sent.
+    unclaimed: Vec<(Hello, Weak<Mutex<Stream>>)>,
+    links: BTreeMap<LinkId, Weak<Mutex<Stream>>>,
+}
+
+impl Streams {
+    /// Finds the socket of a new link. If several fit, the link is not checked.
+    fn claim(&mut self, link: LinkId, peer: ServerId) {
+        self.links.retain(|_, it| it.strong_count() > 0);
+        self.unclaimed.retain(|(_, it)| it.strong_count() > 0);
+        let fits = |index: &usize| self.unclaimed[*index].0.to == peer;
+        let candidates = Vec::from_iter((0..self.unclaimed.len()).filter(fits));
+        if let [index] = candidates[..] {
+            let (hello, stream) = self.unclaimed.remove(index);
+            if !hello.authenticates {
+                self.links.insert(link, stream);
+            }
+        }
+    }
+}
+
 /// The check of one process. Clones share their streams.
 #[derive(Clone)]
 pub struct HeartbeatCheck {
     server: ServerId,
     state: RunStateHandle,
     quantum_bytes: usize,
-    streams: Arc<Mutex<Vec<Weak<Mutex<Stream>>>>>,
+    streams: Arc<Mutex<Streams>>,
 }
 
 impl HeartbeatCheck {
@@ -151,19 +180,33 @@ impl HeartbeatCheck {
         }
     }
 
-    /// Call this with the outputs of each step.
-    pub fn outputs(&self, outputs: &[Output]) {
-        let mut previous = None;
+    /// Call this after each step.
+    pub fn step(&self, input: &Input, outputs: &[Output]) {
+        if let Input::LinkUp {
+            link, peer, kind, ..
+        } = *input
+            && kind == LinkKind::Learner
+        {
+            lock(&self.streams).claim(link, peer);
+        }
         for output in outputs {
-            if let Output::LinkSend { message, .. } = output
+            if let Output::LinkSend { link, message } = output
                 && let Some(heartbeat) = Heartbeat::of(message)
-                && previous.replace(heartbeat) != Some(heartbeat)
+                && let Some(stream) = lock(&self.streams).links.get(link).and_then(Weak::upgrade)
             {
-                for stream in lock(&self.streams).iter().filter_map(Weak::upgrade) {
-                    let stream = &mut *lock(&stream);
-                    stream.expected.push((heartbeat, stream.written));
-                }
+                let stream = &mut *lock(&stream);
+                // An earlier heartbeat may never reach the socket.
+                self.report(stream.find_late(self.quantum_bytes));
+                stream.waiting.push_back((heartbeat, stream.written));
+            } else if let Output::LinkClose { link } = output {
+                lock(&self.streams).links.remove(link);
             }
+        }
+    }
+
+    fn report(&self, late: Option<String>) {
+        if let Some(what) = late {
+            self.state.violated_by(self.server, "PromptHeartbeat", what);
         }
     }
 
@@ -172,7 +215,8 @@ impl HeartbeatCheck {
         LinkTap {
             check: self.clone(),
             hello: Vec::new(),
-            stream: None,
+            stream: Arc::default(),
+            is_readable: false,
         }
     }
 }
@@ -181,8 +225,9 @@ impl HeartbeatCheck {
 pub struct LinkTap {
     check: HeartbeatCheck,
     hello: Vec<u8>,
-    /// `None` unless the hello has announced a learner link without encryption.
-    stream: Option<Arc<Mutex<Stream>>>,
+    stream: Arc<Mutex<Stream>>,
+    /// The hello has announced a learner link without encryption.
+    is_readable: bool,
 }
 
 impl LinkTap {
@@ -192,18 +237,13 @@ impl LinkTap {
             && fill(&mut self.hello, &mut bytes, HELLO_BYTES)
             && let Some(Ok(hello)) = self.hello.first_chunk().map(Hello::decode)
             && hello.kind == LinkKind::Learner
-            && !hello.authenticates
         {
-            let mut streams = lock(&check.streams);
-            streams.retain(|it| it.strong_count() > 0);
-            streams.push(Arc::downgrade(self.stream.insert(Arc::default())));
+            self.is_readable = !hello.authenticates;
+            let stream = Arc::downgrade(&self.stream);
+            lock(&check.streams).unclaimed.push((hello, stream));
         }
-        if let Some(stream) = &self.stream
-            && let Some(what) = lock(stream).record_write(bytes, check.quantum_bytes)
-        {
-            check
-                .state
-                .violated_by(check.server, "PromptHeartbeat", what);
+        if self.is_readable {
+            check.report(lock(&self.stream).record_write(bytes, check.quantum_bytes));
         }
     }
 }
@@ -211,14 +251,15 @@ impl LinkTap {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::base::{LinkId, Mono, Zxid};
+    use gamekeeper_core::base::{Mono, Zxid};
     use gamekeeper_core::replication::zab::{message::Message, wire};
     use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
     use gamekeeper_server::hello::Versions;
     use gamekeeper_server::wire::put_peer_frame;
 
     /// Sends a heartbeat behind a long message, of which `waiting_bytes` have not entered the socket.
-    fn is_late(heartbeat: &Message, waiting_bytes: usize) -> bool {
+    /// The heartbeat is then repeated.
+    fn is_late(heartbeat: &Message, waiting_bytes: usize, is_written: bool) -> bool {
         let state = RunStateHandle::new(1, 1, false);
         let check = HeartbeatCheck::new(ServerId(1), state.clone(), 100);
         let hello = Hello {
@@ -234,12 +275,22 @@ mod tests {
         put_peer_frame(&mut bytes, 0, FrameKind::Whole, &data);
         let mut waiting = bytes.split_off(bytes.len() - waiting_bytes);
         let message = wire::encode(heartbeat);
-        put_peer_frame(&mut waiting, 1, FrameKind::Whole, &message);
+        if is_written {
+            put_peer_frame(&mut waiting, 1, FrameKind::Whole, &message);
+        }
         let mut tap = check.tap();
         bytes.chunks(7).for_each(|piece| tap.record_write(piece));
         let link = LinkId(1);
-        check.outputs(&[Output::LinkSend { link, message }]);
+        let up = Input::LinkUp {
+            link,
+            peer: hello.to,
+            kind: hello.kind,
+            source: None,
+        };
+        let outputs = [Output::LinkSend { link, message }];
+        check.step(&up, &outputs);
         waiting.chunks(7).for_each(|piece| tap.record_write(piece));
+        check.step(&Input::Timer, &outputs);
         state.lock().violation.is_some()
     }
 
@@ -264,8 +315,10 @@ mod tests {
             Message::App(touch.encode()),
             Message::App(touched.encode()),
         ] {
-            assert!(!is_late(&heartbeat, 200), "{heartbeat:?}");
-            assert!(is_late(&heartbeat, 201), "{heartbeat:?}");
+            for is_written in [true, false] {
+                assert!(!is_late(&heartbeat, 200, is_written), "{heartbeat:?}");
+                assert!(is_late(&heartbeat, 201, is_written), "{heartbeat:?}");
+            }
         }
     }
 }

@@ -125,7 +125,7 @@ impl Machine for SimMachine {
         (self.recorder).report_step_work(self.server.service().meter().spent());
         self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.peer_checks.outputs(now_ns, &self.server, out);
-        self.heartbeats.outputs(out);
+        self.heartbeats.step(&input, out);
         self.release_checks.outputs(&self.server, out);
         self.sync_checks.step(now_ns, &input, &self.server, out);
         self.reconfig_checks

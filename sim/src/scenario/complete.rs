@@ -176,6 +176,7 @@ fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Featur
     match features {
         Features::Generated => {
             profile::choose(scenario, file, seed, rng);
+            profile::choose_bandwidth(scenario, file, seed);
             profile::choose_peer_links(scenario, file, seed);
             let chosen = scenario.settings.profile.clone();
             profile::apply(scenario, file, &chosen, rng);

@@ -168,7 +168,6 @@ impl Feature {
                     within("peer_links.bytes_per_s", profile::UPLINK_BYTES_PER_S),
                     within(QUANTUM, 64..=4 << 10),
                     within(WINDOW, 2 << 10..=16 << 10),
-                    Need::NoOperator,
                 ],
                 ensemble(),
                 clients(),

@@ -38,6 +38,8 @@ const INTERLEAVING_PERMILLE: u64 = 600;
 /// The shares of the storms without production's settings that have a busy uplink, or a small quantum.
 const BUSY_UPLINK_PERMILLE: u64 = 80;
 const SMALL_QUANTUM_PERMILLE: u64 = 400;
+/// The share of the storms whose links have the bandwidth of an ordinary network.
+const BANDWIDTH_PERMILLE: u64 = 250;
 /// The bandwidths of a busy uplink. They are low, because a run's CPU time grows with its bytes.
 pub(super) const UPLINK_BYTES_PER_S: RangeInclusive<u64> = 64_000..=200_000;
 const LAG_FAULTS_MAX: usize = 150;
@@ -273,6 +275,16 @@ pub(super) fn choose(
         }
     }
     scenario.settings.profile = features;
+}
+
+/// Gives some storms links of 40 Mbit/s to 1 Gbit/s.
+pub(super) fn choose_bandwidth(scenario: &mut Scenario, file: &ScenarioFile, seed: u64) {
+    let rng = &mut fork(seed, "bandwidth");
+    // Fixed timeouts may leave no time for the transfers.
+    let is_open = !file.has_key("peer_links.bytes_per_s") && !file.has_key("timing");
+    if is_open && !scenario.settings.has(Feature::ShortTick) && rng.chance(BANDWIDTH_PERMILLE) {
+        scenario.settings.peer_links.bytes_per_s = rng.log_range(5_000_000, 125_000_000);
+    }
 }
 
 /// Gives some storms a busy uplink instead of their chosen features. Others get a small quantum, so that

@@ -140,6 +140,8 @@ impl<'a> ClientPromises<'a> {
             .clone()
             // These pipelines are not in the history, and delay no client that is.
             .filter(|it| it.kind != WorkloadKind::Slow)
+            // Without a pipeline, this workload only writes, so its responses are short.
+            .filter(|it| it.kind != WorkloadKind::Bursts || it.pipeline > 1)
             .map(|it| it.pipeline * it.value_bytes_max)
             .max();
         let round_trips = 1 + 2 * burst_bytes.unwrap_or(0) / self.scenario.network.window_bytes;
