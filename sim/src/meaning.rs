@@ -57,6 +57,7 @@ const INVARIANTS: &[(&str, &str, &str)] = &[
     ("ConnectedCandidate", "a server votes for itself only while it has links to a quorum", "a vote that is not reconsidered when a link closes"),
     ("SyncQuorum", "a leader replies to a sync only after a quorum has acknowledged a ping sent after the sync arrived", "an acknowledgement of an earlier ping counted as a confirmation"),
     ("CompleteClose", "the transaction that closes a session lists all of its ephemeral nodes", "a closeSession that ignores ephemeral nodes whose creation is not yet committed"),
+    ("BoundedPings", "apart from its periodic pings, a leader leaves only a few pings to a learner unanswered", "a ping for every `sync`, without flow control"),
     ("PromptHeartbeat", "a heartbeat or a lease renewal waits behind a bounded amount of data on its link", "a message in the wrong lane, or data that is buffered before the socket has drained"),
     ("PromptDelivery", "a server begins to deliver as soon as it learns that a durable entry is committed", "an acknowledgement or a commit that was ignored during synchronisation"),
     ("LeaderIsVoter", "a leader proposes nothing once it is no longer a voter", "a leader that does not step down after it has become an observer"),

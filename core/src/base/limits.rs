@@ -209,6 +209,10 @@ pub const MEMBERS_MAX: usize = 255;
 /// Maximum number of epochs whose last zxid a snapshot records.
 pub const EPOCH_ENDS_MAX: usize = 256;
 
+/// Maximum number of unanswered pings per learner that confirm the leadership for clients. Further
+/// confirmations share the next ping, so that a flood of `sync` cannot fill a slow link.
+pub const CONFIRMING_PINGS_MAX: usize = 4;
+
 /// How much data enters a link's output buffer at a time, in bytes. A heartbeat waits behind that much.
 /// It is a little less than the capacity that an empty buffer keeps.
 pub const LINK_QUANTUM_BYTES: usize = 60 << 10;

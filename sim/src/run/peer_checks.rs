@@ -8,15 +8,18 @@
 //!   makes it an observer or removes it.
 //! * `SyncQuorum`: a leader replies to a forwarded `sync` only after a quorum has acknowledged a
 //!   ping that the leader sent after the `sync` arrived.
+//! * `BoundedPings`: apart from its periodic pings, a leader leaves only a few unanswered per link.
 
 use super::delivery_check::DeliveryCheck;
 use super::run_state::RunStateHandle;
 use super::server_monitor::{PROPOSE, STATUS};
 use bytes::Bytes;
+use gamekeeper_core::base::limits::CONFIRMING_PINGS_MAX;
 use gamekeeper_core::base::{Epoch, Event, LinkId, ServerId};
 use gamekeeper_core::replication::zab::{Zab, message::Message, status::PeerState, wire};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply, RequestId};
+use gamekeeper_io::time::NS_PER_MS;
 use std::collections::BTreeMap;
 
 /// Longer messages carry client data, which no check needs and which is expensive to decode.
@@ -28,6 +31,30 @@ struct Link {
     accepted: Epoch,
     /// For each pending `sync`, the round of the last ping before it arrived.
     syncs: BTreeMap<RequestId, u64>,
+    pings: Pings,
+}
+
+/// The pings that a leader has sent on one link.
+#[derive(Default)]
+struct Pings {
+    /// The earliest time at which a ping counts as the next periodic one.
+    periodic_ns: u64,
+    /// The rounds of the other pings that are unanswered.
+    extra: Vec<u64>,
+}
+
+impl Pings {
+    /// Records a ping. Returns false if it is one too many.
+    fn admit(&mut self, now_ns: u64, interval_ms: u64, round: u64) -> bool {
+        if now_ns >= self.periodic_ns {
+            // The leader's clock may be fast.
+            self.periodic_ns = now_ns + interval_ms * NS_PER_MS * 95 / 100;
+        } else {
+            self.extra.push(round);
+        }
+        // An answered ping may have taken the place of a periodic one.
+        self.extra.len() <= CONFIRMING_PINGS_MAX + 1
+    }
 }
 
 /// The checks of one process.
@@ -73,6 +100,7 @@ impl PeerChecks {
                         peer,
                         accepted,
                         syncs,
+                        pings: Pings::default(),
                     },
                 );
             }
@@ -104,7 +132,10 @@ impl PeerChecks {
         self.delivery.record_received(id, link.peer, &message);
         match message {
             Message::LearnerInfo(info) => link.accepted = info.accepted,
-            Message::Pong { round, .. } => drop(self.pongs.insert(link.peer, round)),
+            Message::Pong { round, .. } => {
+                self.pongs.insert(link.peer, round);
+                link.pings.extra.retain(|sent| *sent > round);
+            }
             Message::App(request) => {
                 if let Ok(ForwardedRequest::Sync { id, .. }) = ForwardedRequest::decode(&request) {
                     link.syncs.insert(id, self.round);
@@ -134,7 +165,8 @@ impl PeerChecks {
                 }
                 Output::LinkClose { link } => self.record_closed(*link),
                 Output::LinkSend { link, message } => {
-                    if let Some((invariant, what)) = self.check_sent(server, *link, message) {
+                    if let Some((invariant, what)) = self.check_sent(now_ns, server, *link, message)
+                    {
                         self.report(now_ns, invariant, &what);
                     }
                 }
@@ -168,6 +200,7 @@ impl PeerChecks {
 
     fn check_sent(
         &mut self,
+        now_ns: u64,
         server: &Server,
         link: LinkId,
         message: &Bytes,
@@ -176,10 +209,21 @@ impl PeerChecks {
             peer,
             accepted,
             syncs,
+            pings,
         } = self.links.get_mut(&link)?;
         match decode(message)? {
             Message::Ping { round, .. } => {
                 self.round = round;
+                (!pings.admit(now_ns, server.config().zab.ping_ms(), round)).then(|| {
+                    let count = pings.extra.len();
+                    let what =
+                        format!("has sent server {peer} {count} extra pings without a reply");
+                    ("BoundedPings", what)
+                })
+            }
+            Message::Successor(_) => {
+                // The announcement has a ping of its own.
+                *pings = Pings::default();
                 None
             }
             Message::NewLeader { last, .. } => {
@@ -251,4 +295,18 @@ fn is_status(output: &Output) -> bool {
 fn decode(message: &Bytes) -> Option<Message> {
     let is_needed = message.len() <= DECODED_BYTES_MAX && message.first() != Some(&PROPOSE);
     is_needed.then(|| wire::decode(message).ok())?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_periodic_pings_may_stay_unanswered_without_limit() {
+        for (pause_ms, is_allowed) in [(100, true), (50, false)] {
+            let mut pings = Pings::default();
+            let admit = |round| pings.admit(round * pause_ms * NS_PER_MS, 100, round);
+            assert_eq!((0..20).all(admit), is_allowed);
+        }
+    }
 }

@@ -7,6 +7,7 @@
 //!
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
+use crate::base::limits::CONFIRMING_PINGS_MAX;
 use crate::base::{FeatureLevel, Mono, ReplicaId, Zxid};
 use crate::replication::zab::ZabConfig;
 use std::collections::VecDeque;
@@ -71,6 +72,8 @@ pub(super) struct LearnerProgress {
     /// The round and the send time of the last ping that the learner has acknowledged.
     pub(super) pong: u64,
     pub(super) ping_sent_at: Mono,
+    /// The rounds of the unanswered pings that were sent for a confirmation.
+    confirming_pings: VecDeque<u64>,
     pub(super) last_contact: Mono,
     /// The value of `acked` at the last ping at which it had advanced or had reached the commit
     /// index, and the time of that ping.
@@ -102,12 +105,26 @@ impl LearnerProgress {
             up_to_date_at: None,
             pong: 0,
             ping_sent_at: Mono(0),
+            confirming_pings: VecDeque::new(),
             last_contact: now,
             progress: (Zxid::ZERO, now),
             is_stalled: false,
             dismissal: None,
             is_disk_low: false,
         }
+    }
+
+    /// Records a ping for a confirmation. Returns false instead if the learner has been sent that round,
+    /// or must first answer an earlier one.
+    pub(super) fn try_confirming_ping(&mut self, round: u64) -> bool {
+        let pings = &mut self.confirming_pings;
+        pings.retain(|sent| *sent > self.pong);
+        let is_new = round > pings.back().copied().unwrap_or(self.pong);
+        let may_send = is_new && pings.len() < CONFIRMING_PINGS_MAX;
+        if may_send {
+            pings.push_back(round);
+        }
+        may_send
     }
 
     /// Updates `is_stalled`, and returns true if it has changed. Called at every ping.
