@@ -86,6 +86,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
                     let size =
                         FrameSize::new(&self.buffer, frame_bytes, self.account.pool().size());
                     if !self.try_reserve(size) {
+                        self.read.skip_waiting();
                         self.permit.await_grant();
                         return Poll::Ready(Ok(Received::NeedsMemory(size)));
                     }

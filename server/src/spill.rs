@@ -35,7 +35,7 @@ pub(crate) enum SpillStop {
 /// How much a connection may spill.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SpillLimit {
-    /// The first bytes of its address. The client waits for this server, so it needs backpressure.
+    /// Only its first bytes. The client waits for this server, so it needs backpressure.
     Short,
     /// All its room in the pool. The client does not read, so the pool can evict it.
     Pool,
@@ -44,11 +44,14 @@ pub(crate) enum SpillLimit {
 impl SpillLimit {
     /// Whether a connection may add a chunk.
     pub(crate) fn has_room(self, account: &Account) -> bool {
-        let room = match self {
-            SpillLimit::Short => account.first_room(Use::Spills),
-            SpillLimit::Pool => account.room(Use::Spills),
+        let pool = account.pool();
+        let (room, free_bytes_min) = match self {
+            SpillLimit::Short => (account.first_room(Use::Spills), pool.size() / 2),
+            SpillLimit::Pool => (account.room(Use::Spills), pool.size() / 16),
         };
-        room >= CHUNK_BYTES
+        // The clients of a proxy share the room of one address, but must not hide each other's pings.
+        let is_first = account.usage()[Use::Spills] + CHUNK_BYTES <= pool.ample_bytes();
+        room >= CHUNK_BYTES || is_first && pool.free_bytes() >= free_bytes_min + CHUNK_BYTES
     }
 }
 
@@ -190,6 +193,18 @@ mod tests {
             assert_eq!(output, input);
             assert_eq!(pool.usage().total(), 0);
         }
+    }
+
+    #[test]
+    fn a_spill_leaves_the_first_bytes_to_the_other_connections_of_its_address() {
+        let pool = MemoryPool::new(64 * CHUNK_BYTES);
+        let _neighbour = spill(&pool, 1, &vec![0; pool.size()]);
+        let account = pool.account(ConnId(2), [10, 0, 0, 1].into());
+        let mut unread = account.charge(Use::Responses);
+        unread.set(pool.ample_bytes());
+        let mut spill = Spill::new(account);
+        while spill.add_chunk(SpillLimit::Pool) {}
+        assert_eq!(spill.charge.bytes(), pool.ample_bytes());
     }
 
     #[test]

@@ -314,6 +314,7 @@ fn spec_of(scenario: &Scenario, workload: &Workload) -> WorkloadSpec {
         backoff_ms_max: narrow(workload.backoff_ms_max),
         varied_timeout_percent: narrow(workload.varied_timeout_percent),
         proxy_bytes: narrow(workload.proxy_bytes),
+        neighbour_bytes: narrow(workload.neighbour_bytes),
     }
 }
 

@@ -360,7 +360,6 @@ impl ServiceChecks {
                 self.connecting.insert(*conn, request);
             }
             Input::ClientFrame { conn, .. }
-            | Input::ClientPing { conn }
             | Input::ClientReads { conn }
             | Input::ClientScheduled { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {

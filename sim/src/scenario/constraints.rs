@@ -30,7 +30,7 @@ const ELECTION_MS_MAX: u64 = 600_000;
 /// Slightly more clients than a generated scenario can have.
 const CLIENTS_FEW: u64 = 20;
 /// In a smaller pool, the pipeline of a `slow` client could exceed the spill's cap.
-const SPILL_BUDGET_BYTES_MIN: u64 = 2 << 20;
+pub(super) const SPILL_BUDGET_BYTES_MIN: u64 = 2 << 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
 /// Clocks drift in both directions, so this is half of what servers tolerate.
@@ -300,6 +300,9 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             let what =
                 "only `slow` clients have a proxy; remove the key, or raise `network.window_bytes`";
             wrong(&format!("workloads[{index}].proxy_bytes"), what.into());
+        } else if !is_slow && workload.neighbour_bytes > 0 {
+            let what = "only `slow` clients have a neighbour; remove the key";
+            wrong(&format!("workloads[{index}].neighbour_bytes"), what.into());
         }
     }
     if scenario.clock.drift_ppm_max > DRIFT_PPM_MAX {

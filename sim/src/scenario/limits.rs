@@ -173,6 +173,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 ("backoff_ms_max", w.backoff_ms_max, 10, day),
                 ("varied_timeout_percent", w.varied_timeout_percent, 0, 100),
                 ("proxy_bytes", w.proxy_bytes, 0, 64 << 20),
+                ("neighbour_bytes", w.neighbour_bytes, 0, 64 << 20),
             ],
         );
     }

@@ -1,6 +1,8 @@
 //! Generates the settings from a seed. Each part has its own random stream.
 
-use super::constraints::{client_bytes_min, link_bytes_min};
+use super::constraints::{
+    SPILL_BUDGET_BYTES_MIN, client_bytes_min, link_bytes_min, needs_large_limits,
+};
 use super::limits::{BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EXPIRY_CHECKS_MIN};
 use super::types::{PeerLinks, Timing};
 use super::{Kind, Scenario, ScenarioFile, Settings, Sizes, Start, Workload, operator};
@@ -97,6 +99,12 @@ pub(super) fn add_slow_client(scenario: &mut Scenario, file: &ScenarioFile) {
     let backlog_bytes = scenario.settings.sizes.client_backlog_bytes_max / 16;
     let response_bytes = 2 * (proxy_bytes + window_bytes + backlog_bytes);
     let pipeline = u64::from(PIPELINE_MAX);
+    // Only a small pool is cheap to fill. Other heavy clients could take the rest of it, which would
+    // put the pings beyond the spill's cap.
+    let is_heavy = |it: &Workload| matches!(it.kind, WorkloadKind::Hostile | WorkloadKind::Bursts);
+    let has_neighbour = scenario.settings.sizes.budget_bytes <= SPILL_BUDGET_BYTES_MIN
+        && !needs_large_limits(scenario)
+        && !scenario.settings.workloads.iter().any(is_heavy);
     scenario.settings.workloads.push(Workload {
         kind: WorkloadKind::Slow,
         clients: 1,
@@ -105,6 +113,7 @@ pub(super) fn add_slow_client(scenario: &mut Scenario, file: &ScenarioFile) {
         value_bytes_max: (response_bytes / pipeline).min(8191),
         pipeline,
         proxy_bytes,
+        neighbour_bytes: u64::from(has_neighbour) * SPILL_BUDGET_BYTES_MIN * 5 / 8,
         ..Workload::default()
     });
 }

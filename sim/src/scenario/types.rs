@@ -314,6 +314,8 @@ pub struct Workload {
     pub varied_timeout_percent: u64,
     /// The size of the buffer in which the proxy of a `slow` client holds responses.
     pub proxy_bytes: u64,
+    /// How much a second connection from a `slow` client's address sends without reading.
+    pub neighbour_bytes: u64,
 }
 
 impl Default for Workload {
@@ -332,6 +334,7 @@ impl Default for Workload {
             backoff_ms_max: spec.backoff_ms_max.into(),
             varied_timeout_percent: spec.varied_timeout_percent.into(),
             proxy_bytes: spec.proxy_bytes.into(),
+            neighbour_bytes: spec.neighbour_bytes.into(),
         }
     }
 }

@@ -100,6 +100,8 @@ pub struct WorkloadSpec {
     pub varied_timeout_percent: u32,
     /// The size of the buffer in which the proxy of a `slow` client holds responses.
     pub proxy_bytes: u32,
+    /// How much a second connection from a `slow` client's address sends without reading.
+    pub neighbour_bytes: u32,
 }
 
 impl WorkloadSpec {
@@ -119,6 +121,7 @@ impl WorkloadSpec {
             backoff_ms_max: 500,
             varied_timeout_percent: 20,
             proxy_bytes: 0,
+            neighbour_bytes: 0,
         }
     }
 

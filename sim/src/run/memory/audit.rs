@@ -99,7 +99,11 @@ impl MemoryCount {
         } else if reserved > self.request_cap() + first_bytes + self.request_bytes_max {
             format!("has allocated {reserved} bytes for incomplete frames, with a pool of {size}")
         } else if held
-            > size - size / 4 + 3 * first_bytes + self.request_bytes_max + self.response_bytes_max
+            > size - size / 4
+                + 2 * first_bytes
+                + first_bytes.min(all[Use::Spills])
+                + self.request_bytes_max
+                + self.response_bytes_max
         {
             format!("holds {held} bytes for its clients, with a pool of {size}")
         } else {

@@ -206,6 +206,8 @@ pub(super) struct Client {
     /// The output since nothing was last unsent, and its maximum.
     burst_bytes: usize,
     burst_bytes_max: usize,
+    /// The socket has refused output, or the gate has held it, at some time.
+    pub was_blocked: bool,
     has_spilled: bool,
 }
 
@@ -249,12 +251,12 @@ impl Client {
         self.unhandled_bytes += data.len();
         self.is_drained = data.is_empty();
         self.has_arrival |= !data.is_empty();
-        // Only input that follows unhandled input can need a spill.
-        self.has_spilled |= self.unhandled_bytes > data.len() && self.usage()[Use::Spills] > 0;
+        self.has_spilled |= (self.was_blocked || self.is_paused) && self.usage()[Use::Spills] > 0;
         self.needless_waits = 0;
     }
 
-    pub fn record_write(&mut self, accepted: usize) {
+    pub fn record_write(&mut self, offered: usize, accepted: usize) {
+        self.was_blocked |= accepted < offered;
         self.unsent_bytes = self.unsent_bytes.saturating_sub(accepted);
         if self.unsent_bytes == 0 {
             self.burst_bytes = 0;

@@ -274,6 +274,7 @@ impl MemoryCount {
                 }
             }
             Output::ClientClose { conn } => self.client(*conn)?.is_closed = true,
+            Output::ClientHold { conn, .. } => self.client(*conn)?.was_blocked = true,
             Output::ClientPause { conn, pause } => self.client(*conn)?.is_paused = *pause,
             Output::ClientNeedsCapacity { conn, bytes } => {
                 self.client(*conn)?.deferred_bytes = Some(*bytes)
@@ -358,7 +359,7 @@ impl MemoryCount {
             link.refused_bytes = offered - accepted;
             link.write_bytes_max = link.write_bytes_max.max(offered);
         } else if let Some(client) = self.clients.get_mut(&socket) {
-            client.record_write(accepted);
+            client.record_write(offered, accepted);
             let must_overdraw = std::mem::take(&mut client.must_overdraw);
             if client.usage()[Use::Overdraft] > 0 {
                 self.reach(MemoryProbe::Overdraft);

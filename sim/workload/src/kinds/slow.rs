@@ -7,7 +7,7 @@
 //! The slow sessions bypass the client library and are not in the history, so their writes must fail.
 
 use super::hostile::{self, Connection};
-use crate::actor::Actor;
+use crate::actor::{Actor, Server};
 use crate::recorder::PingingSession;
 use crate::requests::{self, Mode};
 use crate::time_limit::TimeLimit;
@@ -20,10 +20,12 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The probability that a client dies instead of sending its next ping.
 const DEATH_PERCENT: u32 = 4;
+/// The share of the sessions that have a neighbour, if the workload has any.
+const NEIGHBOUR_PERCENT: u32 = 40;
 /// The number of ping intervals without a frame after which a client times out.
 const SILENT_INTERVALS_MAX: u32 = 2;
 
@@ -108,8 +110,12 @@ async fn run_session<R: Runtime>(
         timeout_ms: actor.spec.timeout_ms as i32,
         ..ConnectRequest::default()
     };
+    let server = actor.servers[actor.rng.random_range(0..actor.servers.len())];
+    let _neighbour = open_neighbour(actor, &mut limit, server, path).await?;
     let connected = actor.recorder.now_ns();
-    let Some(connection) = hostile::connect(actor, &mut limit, &hello.to_bytes()).await? else {
+    let Some(connection) =
+        hostile::connect_to(actor, &mut limit, server, &hello.to_bytes()).await?
+    else {
         return Ok(None);
     };
     let pinging = PingingSession {
@@ -133,6 +139,37 @@ async fn run_session<R: Runtime>(
         .recorder
         .report_pinging(PingingSession { until, ..pinging });
     checked.map(|()| Some(proxy.connection))
+}
+
+/// Sometimes opens another connection of the proxy, whose spill uses up the room of their address.
+async fn open_neighbour<R: Runtime>(
+    actor: &mut Actor<R>,
+    limit: &mut TimeLimit<R>,
+    server: Server,
+    path: &str,
+) -> hostile::Checked<Option<Connection<R>>> {
+    if actor.spec.neighbour_bytes == 0 || !actor.chance(NEIGHBOUR_PERCENT) {
+        return Ok(None);
+    }
+    let hello = ConnectRequest {
+        timeout_ms: i32::MAX,
+        ..ConnectRequest::default()
+    };
+    let mut neighbour = hostile::connect_to(actor, limit, server, &hello.to_bytes()).await?;
+    if let Some(connection) = &mut neighbour {
+        let read = |path: &str| hostile::framed(&Request::get_data(path, false).frame(1));
+        let long = read(&path.repeat(100));
+        let mut bytes = read(path).repeat(actor.spec.pipeline as usize);
+        bytes.extend(long.repeat((actor.spec.neighbour_bytes as usize).div_ceil(long.len())));
+        // The server may have no memory for all the bytes.
+        limit
+            .run(
+                u64::from(actor.spec.timeout_ms) / 3,
+                connection.write.write_all(&bytes),
+            )
+            .await;
+    }
+    Ok(neighbour)
 }
 
 /// Sends a ping and reads a few frames in each third of the timeout.
