@@ -204,15 +204,38 @@ def test_300_concurrent_large_writes_succeed(standalone):
 @pytest.mark.parametrize("settings", [["jute.maxbuffer=50000000"]], ids=["50MB"])
 @pytest.mark.parametrize("op", [wire.SET_DATA, wire.MULTI], ids=["setData", "multi"])
 def test_huge_incomplete_requests_delay_no_other_host(standalone, op):
-    sizes = [18_000_000, 49_900_000]
-    blockers = [open_session(standalone) for _ in sizes]
-    for blocker, size in zip(blockers, sizes):
+    # The first takes all the room of its address, and the second exceeds the pool.
+    requests = [wire.request(wire.SET_DATA, bytes(18_000_000)), wire.request(op, bytes(49_900_000))]
+    blockers = [open_session(standalone) for _ in requests]
+    for blocker, request in zip(blockers, requests):
         # A reservation that is filled this far does not lapse.
-        blocker.socket.sendall(wire.request(op, bytes(size))[:17_900_000])
+        blocker.socket.sendall(request[:17_900_000])
     writer = open_session(standalone, host=1)
     writer.call_each([wire.set_data("/large", bytes(5000)), wire.multi([(wire.SET_DATA, WRITE_LARGE[12:])])])
     # A writer that had to wait would have caused an eviction.
     assert metric(standalone, "memory_requests_bytes") > 67_000_000
+
+
+def test_dripped_lists_evict_no_reader(standalone):
+    reader = open_session(standalone)
+    reader.socket.sendall(READ_LARGE * 20 + read(wire.EXISTS, "/") * 10_000)
+    senders = [open_session(standalone, host) for host in range(2, 14)]
+    multi = wire.request(wire.MULTI, bytes(1_000_000))
+
+    def drip(sender):
+        # Outlast the reader's deadline, and stay ahead of those for a request.
+        with sender.socket, contextlib.suppress(ConnectionError):
+            for offset in range(0, 900_000, 9000):
+                sender.socket.sendall(multi[offset : offset + 9000])
+                time.sleep(0.06)
+
+    with ThreadPoolExecutor(len(senders)) as executor:
+        drips = executor.map(drip, senders)
+        time.sleep(0.5)
+        open_session(standalone, host=1).call(WRITE_LARGE)
+        list(drips)
+    for _ in range(20):
+        assert error_of(reader.response()) == 0
 
 
 @pytest.mark.parametrize("hosts", [1, 4], ids=["one_address", "four_addresses"])

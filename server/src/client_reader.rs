@@ -51,6 +51,7 @@ pub(crate) struct ClientReader<R> {
     /// Length of the next frame as far as it is known. An error is held back until the frames before
     /// it have been returned.
     next: Result<usize, FrameError>,
+    is_first_frame: bool,
 }
 
 impl<R: AsyncRead + Unpin> ClientReader<R> {
@@ -75,6 +76,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
             buffer_bytes_min,
             buffer_bytes_max,
             next: Ok(0),
+            is_first_frame: true,
         }
     }
 
@@ -83,8 +85,13 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
             let frame_bytes = self.next?;
             match ready!(self.permit.poll_action(cx, self.ahead_bytes_max())) {
                 ReadAction::Read if self.is_full() => {
-                    let size =
-                        FrameSize::new(&self.buffer, frame_bytes, self.account.pool().size());
+                    // The connect request has no opcode.
+                    let start: &[u8] = if self.is_first_frame {
+                        &[]
+                    } else {
+                        &self.buffer
+                    };
+                    let size = FrameSize::new(start, frame_bytes, self.account.pool().size());
                     if !self.try_reserve(size) {
                         self.read.skip_waiting();
                         self.permit.await_grant();
@@ -145,8 +152,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     }
 
     fn try_reserve(&mut self, size: FrameSize) -> bool {
-        let has_room = !self.account.pool().is_under_pressure()
-            && self.account.room(Use::Requests) >= size.bytes;
+        let has_room = !self.account.pool().is_under_pressure() && size.fits(&self.account);
         if has_room {
             let mut charge = self.account.charge(Use::Requests);
             charge.set(size.reserved_bytes);
@@ -205,6 +211,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     fn take_frames(&mut self) -> Option<Frames> {
         let found = self.framing.find_frames(&self.buffer);
         self.next = found.next;
+        self.is_first_frame &= found.whole == 0;
         self.permit
             .read(found.whole, self.buffer.len() - found.whole);
         if self.reservation.is_some() {
@@ -353,13 +360,15 @@ mod tests {
             (OpCode::SetData, 16, 16),
             (OpCode::SetWatches, 16, 160),
             (OpCode::Create, 16, 160),
-            (OpCode::Create, 1000, 1000),
+            (OpCode::Create, 1000, 1248),
             (OpCode::Multi, 500, 5000),
             (OpCode::Multi, 1000, 8192),
         ] {
+            let connect = frame(48);
             let mut frame = frame(frame_kib << 10);
             frame[8..12].copy_from_slice(&op.to_wire().to_be_bytes());
             let mut connection = Connection::new(&pool);
+            assert!(connection.send(&connect).await.is_ready());
             let _received = connection.send(&frame[..5000]).await;
             assert_eq!(pool.usage()[Use::Requests] >> 10, reserved_kib, "{op:?}");
         }

@@ -60,6 +60,8 @@ pub(crate) struct Shortage {
     bytes: usize,
     /// False if only the cap on requests delays them, so that freeing output would not help.
     concerns_output: bool,
+    /// Incomplete frames hold most of the memory for requests. Their own deadlines will free it.
+    is_due_to_senders: bool,
     /// The least that a starved client's address would hold with the memory that it needs.
     poorest_bytes: Option<usize>,
     /// The least that a delayed client's address holds. An address with less is never blamed, so that
@@ -94,6 +96,8 @@ impl Shortage {
         // Requests stay in memory while their client does not read.
         let useful_bytes = if self.concerns_output {
             held.total()
+        } else if self.is_due_to_senders {
+            return false;
         } else {
             held[Use::Requests] + held[Use::ReadAhead]
         };
@@ -176,7 +180,7 @@ impl MemoryQueue {
         self.overdrawing.take_if(|account| {
             account.usage()[Use::Requests] == 0 || !self.pool.is_under_pressure()
         });
-        if client.account.room(Use::Requests) < size.bytes {
+        if !size.fits(&client.account) {
             if self.overdrawing.is_some() || !Need::Frame(size).is_due(client) {
                 return false;
             }
@@ -226,15 +230,21 @@ impl MemoryQueue {
         clients: &mut BTreeMap<ConnId, ClientSocket<W>>,
     ) -> Review {
         self.review_at = now.plus_ms(REVIEW_MS);
+        let mut arriving_bytes = 0;
         for client in clients.values_mut() {
             client.input_pace.review(client.buffer.control());
             if client.is_refused {
                 client.output_pace.review(&client.account.usage());
+            } else if client.buffer.control().partial_bytes().is_some() {
+                arriving_bytes += client.account.usage()[Use::Requests];
             }
         }
         let mut review = Review::default();
         let shortage = &mut review.shortage;
         shortage.concerns_output = self.pool.free_bytes() < self.pool.size() / 16;
+        let usage = self.pool.usage();
+        shortage.is_due_to_senders =
+            2 * arriving_bytes > usage[Use::Requests] + usage[Use::ReadAhead];
         shortage.blameless_bytes = usize::MAX;
         if self.pool.is_overdrawn() {
             shortage.concerns_output = true;

@@ -10,6 +10,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
 use gamekeeper_core::base::limits::{DECODED_ACL_ENTRY_BYTES, PENDING_ACL_ENTRIES_MAX};
+use gamekeeper_core::base::memory::{Account, Use};
 use gamekeeper_core::proto::{DecodeError, OpCode, Request, RequestHeader, frame_bytes};
 use thiserror::Error;
 
@@ -77,9 +78,6 @@ impl ClientFraming {
 }
 
 /// The memory of a client's long frame, in bytes.
-///
-/// The frame needs room only for its length, so that a list is admitted whenever another request
-/// would be. Its larger reservation then delays the frames after it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FrameSize {
     /// The length, with the header.
@@ -89,6 +87,13 @@ pub(crate) struct FrameSize {
 }
 
 impl FrameSize {
+    /// True if the connection has room for this frame. Within the first bytes of an address only the
+    /// payload counts, because one host could otherwise stop the long lists of all others.
+    pub(crate) fn fits(self, account: &Account) -> bool {
+        self.reserved_bytes <= account.room(Use::Requests)
+            || self.bytes <= size_of::<i32>() + account.first_room(Use::Requests)
+    }
+
     /// Sizes a frame of `bytes` by the opcode in `start`, which begins with the frame's length.
     pub(crate) fn new(start: &[u8], bytes: usize, pool_bytes: usize) -> FrameSize {
         let op = start
@@ -105,7 +110,9 @@ impl FrameSize {
                 | OpCode::CreateContainer
                 | OpCode::CreateTtl
                 | OpCode::SetAcl,
-            ) => (LIST_FACTOR * bytes).min(PENDING_ACL_ENTRIES_MAX * DECODED_ACL_ENTRY_BYTES),
+            ) => {
+                (LIST_FACTOR * bytes).min(bytes + PENDING_ACL_ENTRIES_MAX * DECODED_ACL_ENTRY_BYTES)
+            }
             Some(_) | None => bytes,
         };
         FrameSize {

@@ -252,17 +252,23 @@ impl MemoryPool {
     }
 
     /// The bytes that are not available to clients. The overdraft does not count, because one slow
-    /// reader of a huge response would otherwise stop all others.
+    /// reader of a huge response would otherwise stop all others. Neither do the requests beyond their
+    /// cap, because reservations that are never filled would get readers evicted.
     fn committed_bytes(&self, all: &Usage) -> usize {
-        let clients = all.inbound() + all[Use::Spills] + all[Use::Responses];
+        let requests = all.inbound().min(self.request_cap());
+        let clients = requests + all[Use::Spills] + all[Use::Responses];
         clients + all[Use::Replication].max(self.floor_bytes())
     }
 
     /// Requests have a cap, because a longer queue would not be served faster. It includes the
     /// reservations that are not filled yet.
+    fn request_cap(&self) -> usize {
+        self.size() / 8 * 3
+    }
+
     fn inbound_free_bytes(&self, all: &Usage) -> usize {
         let free = self.size().saturating_sub(self.committed_bytes(all));
-        free.min((self.size() / 8 * 3).saturating_sub(all.inbound()))
+        free.min(self.request_cap().saturating_sub(all.inbound()))
     }
 
     /// The room of an address that holds little, however full the pool is. The margins of the rule of

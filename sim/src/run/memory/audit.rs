@@ -144,10 +144,11 @@ impl MemoryCount {
     }
 
     /// The history yields to clients, but a quarter of the pool is reserved for replication.
-    /// Watches and events have only their own cap.
+    /// Watches and events have only their own cap, and requests count only up to theirs.
     pub(super) fn free_bytes(&self, all: &Usage) -> usize {
         let size = self.allowances.pool_bytes;
-        let clients = input_charge(all) + all[Use::Responses];
+        let requests = (all[Use::ReadAhead] + all[Use::Requests]).min(self.request_cap());
+        let clients = requests + all[Use::Spills] + all[Use::Responses];
         size.saturating_sub(clients + all[Use::Replication].max(size / 4))
     }
 

@@ -9,7 +9,7 @@ use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
     Acl, DecodeError, OpCode, ReplyHeader, Request, RequestHeader, WriteRequest, xid,
 };
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
@@ -21,8 +21,8 @@ const PING_BYTES: usize = 12;
 const OVERHEAD_BYTES: usize = 768;
 /// Decoding may multiply the size of a list of operations or paths by this much.
 const LIST_FACTOR: usize = 24;
-/// The factor for a list of the shortest paths, which every list must reserve.
-const RESERVED_FACTOR: usize = 8;
+/// The multiples of its length that a list may reserve. The shortest paths need the first.
+const RESERVED_FACTORS: RangeInclusive<usize> = 8..=10;
 /// The most that a decoded ACL entry may cost in addition to its text.
 const ACL_ENTRY_BYTES: usize = 160;
 /// The unused space at both ends of a spill.
@@ -48,13 +48,11 @@ fn acl_bytes(op: Option<OpCode>, body: &[u8]) -> RangeInclusive<usize> {
         Some(Request::Write(WriteRequest::SetAcl(set))) => set.acl,
         _ => None,
     };
-    let entries = acl.map_or(0, |acl| acl.len());
-    // The server may shorten an ACL that exceeds the limit.
-    let kept = if entries > ACL_ENTRIES_MAX {
-        0
-    } else {
-        entries
-    };
+    let acl = acl.unwrap_or_default();
+    let entries = acl.len();
+    // The server may drop duplicates, and the entries beyond the limit.
+    let distinct = BTreeSet::from_iter(acl.iter().filter(|it| it.id.scheme != "auth"));
+    let kept = distinct.len().min(ACL_ENTRIES_MAX);
     kept * size_of::<Acl>()..=entries.min(2 * ACL_ENTRIES_MAX) * ACL_ENTRY_BYTES
 }
 
@@ -69,18 +67,29 @@ impl Frame {
     /// The least that a reservation for this frame must charge.
     pub fn reserved_bytes_min(self, pool_bytes: usize) -> usize {
         let factor = if self.op.is_some_and(is_list) {
-            RESERVED_FACTOR
+            *RESERVED_FACTORS.start()
         } else {
             1
         };
         (factor * self.bytes).min(pool_bytes / 4).max(self.bytes)
     }
 
+    /// The most that a reservation for this frame may charge.
+    fn reserved_bytes_max(self) -> usize {
+        let bytes = RESERVED_FACTORS.end() * self.bytes;
+        match self.op {
+            Some(op) if is_list(op) => bytes,
+            Some(op) if has_acl(op) => {
+                bytes.min(self.bytes + 2 * ACL_ENTRIES_MAX * ACL_ENTRY_BYTES)
+            }
+            _ => self.bytes,
+        }
+    }
+
     /// The most that may be reserved for decoding this frame.
     fn growth_bytes_max(self, allowances: &Allowances) -> usize {
-        let may_grow = self.op.is_some_and(|op| is_list(op) || has_acl(op));
-        if may_grow && self.bytes > allowances.buffer_bytes_min {
-            (LIST_FACTOR * self.bytes).min(allowances.pool_bytes / 4)
+        if self.bytes > allowances.buffer_bytes_min {
+            (self.reserved_bytes_max() - self.bytes).min(allowances.pool_bytes / 4)
         } else {
             0
         }
@@ -91,6 +100,8 @@ impl Frame {
 #[derive(Default)]
 pub struct PartialFrame {
     header: [u8; HEADER_BYTES],
+    /// False for the connect request.
+    has_op: bool,
     pub received_bytes: usize,
 }
 
@@ -112,7 +123,7 @@ impl PartialFrame {
         let op = OpCode::from_wire(i32::from_be_bytes(self.field(2)));
         Frame {
             bytes: self.bytes(),
-            op: op.filter(|_| self.received_bytes >= HEADER_BYTES),
+            op: op.filter(|_| self.has_op && self.received_bytes >= HEADER_BYTES),
         }
     }
 
@@ -131,6 +142,7 @@ impl PartialFrame {
             self.received_bytes += part.len();
             if self.missing_bytes() == 0 {
                 frames.push(self.describe());
+                self.has_op = true;
                 self.received_bytes = 0;
             }
             data = rest;
@@ -351,9 +363,10 @@ impl Client {
         // A frame that was spilled still needs a buffer.
         let has_spill = self.usage()[Use::Spills] > 0;
         match self.unhandled_frames.front() {
-            Some(frame) if has_spill => Some(Need::Frame(frame.bytes)),
+            Some(frame) if has_spill => Some(Need::Frame(frame.reserved_bytes_max())),
             Some(_) => Some(Need::Decoding),
-            None => (has_spill || !self.is_drained).then(|| Need::Frame(self.frame.bytes())),
+            None => (has_spill || !self.is_drained)
+                .then(|| Need::Frame(self.frame.describe().reserved_bytes_max())),
         }
     }
 
