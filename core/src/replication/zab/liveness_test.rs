@@ -515,3 +515,19 @@ fn an_acknowledgement_of_unsent_entries_is_rejected() {
         matches!(message, Message::Ack { .. }).then_some(Message::Ack { zxid })
     });
 }
+
+#[test]
+fn election_links_outlast_a_round_trip_of_many_short_ticks() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.config.tick_ms = 20;
+    cluster.config.sync_limit = 100;
+    cluster.config.init_limit = 120;
+    cluster.start_all();
+    cluster.run_until(2_000, "all servers serve", TestCluster::is_serving);
+    cluster.wait(200);
+    let links = |it: &TestCluster| Vec::from_iter(it.servers[&ServerId(1)].ends.keys().copied());
+    let before = links(&cluster);
+    cluster.is_blocked = |end| end.kind == LinkKind::Election;
+    cluster.wait(200);
+    assert_eq!(links(&cluster), before);
+}
