@@ -286,8 +286,32 @@ def test_incomplete_requests_block_no_writer(standalone, sent_bytes):
     open_session(standalone).call(WRITE_LARGE)
 
 
-@pytest.mark.parametrize("small_reads", [0, 12_000], ids=["queued_pings", "spilled_pings"])
-def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone, small_reads):
+def test_slow_lists_do_not_keep_a_neighbour_waiting(standalone):
+    senders = [open_session(standalone) for _ in range(4)]
+    multi = wire.multi([(wire.SET_DATA, WRITE_LARGE[12:])])
+    with ThreadPoolExecutor(1) as executor:
+        for sender in senders:
+            sender.socket.sendall(multi[:20_000])
+        write = executor.submit(open_session(standalone).call, multi)
+        # The senders meet every deadline, and the write must succeed before any of them is complete.
+        for offset in range(20_000, 880_000, 20_000):
+            for sender in senders:
+                sender.socket.sendall(multi[offset : offset + 20_000])
+            time.sleep(0.1)
+        assert write.done()
+        write.result()
+
+
+@pytest.mark.parametrize(
+    ("small_reads", "neighbours"), [(0, 0), (12_000, 0), (12_000, 12)], ids=["queued_pings", "spilled_pings", "full_pool"]
+)
+def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone, small_reads, neighbours):
+    open_session(standalone).call(wire.creates(["/medium"]), wire.set_data("/medium", bytes(50_000)))
+    squatters = [open_session(standalone) for _ in range(neighbours)]
+    for squatter in squatters:
+        squatter.socket.settimeout(2 if squatter is squatters[0] else 0.3)
+        with contextlib.suppress(TimeoutError, ConnectionError):
+            squatter.socket.sendall(read(wire.GET_DATA, "/medium") * 200 + read(wire.EXISTS, "/" + "x" * 1000) * 60_000)
     reader = Session(standalone, timeout_ms=6_000)
     # Fast reads make the kernel grow the receive buffer, which then hides slow progress from the server.
     reader.call(*[READ_LARGE] * 40)

@@ -92,6 +92,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
                         &self.buffer
                     };
                     let size = FrameSize::new(start, frame_bytes, self.account.pool().size());
+                    self.permit.record_size(size);
                     if !self.try_reserve(size) {
                         self.read.skip_waiting();
                         self.permit.await_grant();

@@ -258,7 +258,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if now.mono >= self.reclaim_at {
             self.reclaim_at = now.mono.plus_ms(RECLAIM_MS);
             self.reclaim_memory();
-            self.review_spills();
+            self.review_spills(now);
         }
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         for _ in 0..ROUNDS_MAX {

@@ -5,6 +5,7 @@
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
 use crate::spill::SpillLimit;
+use crate::wire::FrameSize;
 use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,8 @@ struct ReadState {
     awaits_grant: bool,
     grant: Option<Charge>,
     must_lapse: bool,
+    /// The incomplete frame reserves far more than its length.
+    is_inflated: bool,
     /// How much the reader may [spill](crate::spill) beyond the read-ahead limit.
     spill_limit: Option<SpillLimit>,
     is_spill_full: bool,
@@ -109,6 +112,11 @@ impl ReadControl {
         (state.partial > 0 && state.may_read()).then_some(state.partial)
     }
 
+    /// True if the incomplete frame reserves far more than its length, for its decoding.
+    pub(crate) fn is_inflated(&self) -> bool {
+        lock(&self.0).is_inflated
+    }
+
     /// See [`ReadAction::Reserve`].
     pub(crate) fn grant(&self, charge: Charge) {
         self.signal(|state| state.grant = Some(charge));
@@ -154,7 +162,13 @@ impl ReadPermit {
         let mut state = lock(&self.0);
         state.partial = partial;
         state.ahead += bytes;
+        state.is_inflated &= bytes == 0;
         state.read_since_shrink += bytes;
+    }
+
+    /// Records the size of the incomplete frame, which is about to reserve its memory.
+    pub(crate) fn record_size(&self, size: FrameSize) {
+        lock(&self.0).is_inflated = size.reserved_bytes > 2 * size.bytes;
     }
 
     /// Stops reading until the driver grants memory.

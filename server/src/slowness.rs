@@ -45,7 +45,9 @@ impl InputPace {
         }
         self.idle_reviews += 1;
         self.reviews += 1;
-        if self.reviews.min(self.idle_reviews) > LAPSE_REVIEWS {
+        // Only a few lists fit into the pool, so a slow one must not keep the others waiting.
+        let must_yield = control.is_inflated() && self.reviews >= LAPSE_REVIEWS;
+        if must_yield || self.reviews.min(self.idle_reviews) > LAPSE_REVIEWS {
             control.lapse();
         }
     }

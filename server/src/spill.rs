@@ -50,9 +50,14 @@ impl SpillLimit {
             SpillLimit::Pool => (account.room(Use::Spills), pool.size() / 16),
         };
         // The clients of a proxy share the room of one address, but must not hide each other's pings.
-        let is_first = account.usage()[Use::Spills] + CHUNK_BYTES <= pool.ample_bytes();
+        let is_first = lacks_first_bytes(account);
         room >= CHUNK_BYTES || is_first && pool.free_bytes() >= free_bytes_min + CHUNK_BYTES
     }
+}
+
+/// True if another chunk would be among the first bytes of a connection's spill.
+pub(crate) fn lacks_first_bytes(account: &Account) -> bool {
+    account.usage()[Use::Spills] + CHUNK_BYTES <= account.pool().ample_bytes()
 }
 
 /// The spilled bytes of one connection. Dropping it returns their memory to the pool.

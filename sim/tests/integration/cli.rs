@@ -306,7 +306,7 @@ fn missed_probe_keeps_the_verdict_of_a_run_and_fails_a_sweep() {
     let quiet = "profile = []\nplan = []\nworkloads = [{ clients = 1 }]\nphases.faults_ms = 1\n\
                  cluster = { voters = 2, observers = 0 }\nstart = { epoch = 0, counter = 0 }";
     let check = |probes: &[&str], args: &[&str], code, expected: &str| {
-        let file = write_in(&dir, "story.toml", &format!("{quiet}\nprobes = {probes:?}"));
+        let file = write_in(&dir, "story.toml", format!("{quiet}\nprobes = {probes:?}"));
         let output = sim_in(dir.path(), &[args, &["--scenario", &file]].concat());
         let text = String::from_utf8_lossy(&output.stdout);
         assert_eq!(output.status.code(), Some(code), "{text}");
