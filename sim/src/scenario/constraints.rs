@@ -189,18 +189,16 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if !is_set("timing.init_limit") {
         timing.init_limit = timing.init_limit.max(timing.sync_limit);
     }
-    if !is_set("timing.session_timeout_ms") {
-        let session_ms_min = session_ms_min(scenario, scenario.cluster.servers());
-        let timing = &mut scenario.settings.timing;
-        if !is_set("timing.tick_ms") {
-            timing.tick_ms = timing
-                .tick_ms
-                .max(session_ms_min.div_ceil(TIMEOUT_TICKS_MAX));
-        }
-        let session_ms = &mut scenario.settings.timing.session_timeout_ms;
-        *session_ms = session_ms_min.max(*session_ms);
-    }
+    let session_ms_min = session_ms_min(scenario, scenario.cluster.servers());
     let timing = &mut scenario.settings.timing;
+    if !is_set("timing.tick_ms") {
+        timing.tick_ms = timing
+            .tick_ms
+            .max(session_ms_min.div_ceil(TIMEOUT_TICKS_MAX));
+    }
+    if !is_set("timing.session_timeout_ms") {
+        timing.session_timeout_ms = timing.session_timeout_ms.max(session_ms_min);
+    }
     let wait_ms = (
         &mut timing.notify_wait_ms_min,
         &mut timing.notify_wait_ms_max,
@@ -251,6 +249,13 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             "must be at least {session_ms_min}: {TIMEOUT_TICKS_MIN} ticks, and the time to open a session at each server"
         );
         wrong("timing.session_timeout_ms", what);
+    }
+    let tick_ms_min = session_ms_min.div_ceil(TIMEOUT_TICKS_MAX);
+    if timing.tick_ms < tick_ms_min {
+        let what = format!(
+            "must be at least {tick_ms_min}: clients need {session_ms_min} ms to open a session, and servers grant {TIMEOUT_TICKS_MAX} ticks"
+        );
+        wrong("timing.tick_ms", what);
     }
     let follower_timeout_ms = timing.tick_ms.saturating_mul(timing.sync_limit);
     let follower_response_ms = follower_response_ms(scenario);

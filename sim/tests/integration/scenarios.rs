@@ -152,6 +152,10 @@ fn conflicting_values_are_rejected_with_the_reason() {
             "[disk.sync]\nbase_us = 1500000",
             "a follower responds after",
         ),
+        (
+            "timing.tick_ms = 20\nnetwork.links = [{ servers = [1], round_trip_ms = 200 }]",
+            "servers grant 20 ticks",
+        ),
         ("[phases]\nrecovery_ms = 10", "an election and a write"),
         (
             "plan = [{ at_ms = 1, fault = { kind = 'partition-ring' } }]",
