@@ -134,6 +134,8 @@ impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
 
+    const ADDED_KEYS: &[&str] = &["peer_links"];
+
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
     }

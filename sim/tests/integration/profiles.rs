@@ -189,6 +189,16 @@ fn saved_scenario_keeps_its_profile_and_rejects_a_further_feature() {
 }
 
 #[test]
+fn scenario_that_was_saved_before_links_had_a_bandwidth_is_read() {
+    let saved = resolve("profile = []", 1).unwrap();
+    let text = saved.to_toml();
+    let (before, table) = text.split_once("[peer_links]").unwrap();
+    let (_, after) = table.split_once("\n\n").unwrap();
+    let read = Scenario::from_toml(&Gamekeeper::default(), &format!("{before}{after}"));
+    assert_eq!(read, Ok(saved));
+}
+
+#[test]
 fn unknown_probe_is_rejected_with_similar_names() {
     let error = resolve("probes = ['snapshot from a leader']", 0).unwrap_err();
     assert!(

@@ -245,15 +245,16 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
 
     /// Reads a file that sets every value. [`System::check_constraints`] is skipped, because the
     /// file may predate its rules.
-    pub fn from_toml(
-        system: &impl System<Settings = T>,
+    pub fn from_toml<S: System<Settings = T>>(
+        system: &S,
         text: &str,
     ) -> Result<Scenario<T>, ScenarioError> {
         let file = ScenarioFile::parse(text)?;
         let seed = file.seed(system)?;
         let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
-        let sampled = system.sample(seed).to_table();
+        let mut sampled = system.sample(seed).to_table();
+        sampled.retain(|key, _| file.has_key(key) || !S::ADDED_KEYS.contains(&key));
         add_missing("", &sampled, &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
         if problems.0.is_empty() {
