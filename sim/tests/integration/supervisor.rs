@@ -29,7 +29,12 @@ const LITTLE_CPU: Limits = Limits {
 fn supervise(system: &Gamekeeper, limits: Limits) -> (Supervisor, Scenario) {
     worker::serve_if_worker(system);
     let thread = std::thread::current();
-    let args = ["worker", "--exact", thread.name().unwrap()];
+    let args = [
+        "worker",
+        "--include-ignored",
+        "--exact",
+        thread.name().unwrap(),
+    ];
     let args = args.map(OsString::from).into();
     let file = ScenarioFile::parse(SCENARIO).unwrap();
     let scenario = file.complete(system, 1, 0).unwrap();

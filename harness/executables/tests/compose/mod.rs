@@ -628,16 +628,14 @@ fn antithesis_setup_has_kills_only_on_request_and_honours_exclusions() {
         "proxy": service(IDLE, json!({"labels": labels})),
     }}));
     let sweep = "--system compose.yaml sweep --seeds 0..13";
-    let has_kills = |printed: &str| {
-        printed
+    let has_kills = |results: &str| {
+        project
+            .expect(&format!("merge {results}"), 0, "faults")
             .lines()
             .any(|it| it.starts_with("faults") && it.contains("kill"))
     };
-    assert!(!has_kills(&project.expect(
-        sweep,
-        0,
-        "kills and disk faults were off"
-    )));
+    project.expect(sweep, 0, "kills and disk faults were off");
+    assert!(!has_kills("runs"));
     project.expect("--system compose.yaml explore", 2, "add --all-faults");
     let printed = project.expect(
         &format!("{sweep} --all-faults --out all"),
@@ -645,7 +643,7 @@ fn antithesis_setup_has_kills_only_on_request_and_honours_exclusions() {
         "db, proxy (no faults)",
     );
     assert!(
-        has_kills(&printed) && !printed.contains("were off"),
+        has_kills("all") && !printed.contains("were off"),
         "{printed}"
     );
 }
