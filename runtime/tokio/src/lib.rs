@@ -135,7 +135,8 @@ impl TokioRuntime {
         stream.set_nodelay(true)?;
         let (read, write) = match &self.encrypted.connect {
             Some(tls) => {
-                let (tls, handshakes) = (Arc::clone(tls), self.handshakes(tls));
+                let handshakes = self.handshakes(tls);
+                let tls = Arc::clone(tls);
                 tls_halves(Connection::connect(stream, tls, handshakes).await?)
             }
             None => plain_halves(stream),
