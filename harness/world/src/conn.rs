@@ -460,6 +460,7 @@ impl Net {
 
 /// How many of `len` bytes a write accepts.
 fn accepted(pipe: &Pipe, config: &NetConfig, len: usize) -> usize {
+    let len = len.min(config.segment_bytes as usize);
     let fits = pipe.free_capacity().min(len);
     let key = pipe.key.and(purpose::SHORT).and(pipe.chunks);
     if fits > 1 && key.chance(config.short_write_permille) {

@@ -52,7 +52,7 @@ fn idle_end_does_not_notice_a_lost_connection() {
 
 #[test]
 fn kill_closes_sockets() {
-    check("unsent", [".r", "W"], &[KILL], "end after 400000 bytes");
+    check("unsent", [".r", "W"], &[KILL], "end after 600000 bytes");
     check("unread", ["wr", "."], &[KILL], RESET);
 }
 

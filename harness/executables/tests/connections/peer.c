@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 // More than the receiver's buffer and the window can hold, but less than those and the sender's buffer.
-static char buffer[400000];
+static char buffer[600000];
 
 static int open_connection(void) {
     struct sockaddr_in address = {AF_INET, htons(7000), {inet_addr("10.0.0.2")}};

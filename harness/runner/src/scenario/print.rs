@@ -23,7 +23,7 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
         write!(f, "{}", self.settings)?;
         writeln!(
             f,
-            "network    peers {}, clients {}, {} B in flight",
+            "network    peers {}, clients {}, window_bytes {}",
             latency(self.network.peers),
             latency(self.network.clients),
             self.network.window_bytes

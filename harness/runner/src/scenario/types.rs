@@ -50,7 +50,8 @@ pub struct Network {
     /// specific link applies, which is the one that matches the fewest pairs.
     #[serde(default)]
     pub links: Vec<Link>,
-    /// Unacknowledged bytes on one connection before its writer has to wait.
+    /// In `sim`, the unacknowledged bytes on one connection before its writer has to wait. In
+    /// `sim-exec`, the size of a TCP segment.
     pub window_bytes: u64,
     /// Maximum time until one end detects that its connection is broken.
     pub notice_ms_max: u64,
