@@ -9,8 +9,10 @@ run_filesystems() {
 
 part tcp "Compare TCP in sim-exec with two network namespaces"
 run_tcp() {
-    KEEP=$reports/tcp-kept step tcp ci/harness/tcp-model.sh "$(scaled 32 16)" "$first"
+    KEEP=$reports/tcp-kept step tcp ci/harness/tcp-model.sh
+    KEEP=$reports/tcp-fresh-kept step tcp-fresh ci/harness/tcp-model.sh "$(scaled 32 16)" "$first" --report
     publish tcp '^[0-9]+ sequences'
+    publish tcp-fresh '^([0-9]+ sequences|round )'
 }
 
 part portable "Replay packed runs as another user, and under another kernel and CPU model"

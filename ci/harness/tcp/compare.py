@@ -1,4 +1,4 @@
-"""Compares TCP in sim-exec with Linux. Exits with 1 if they differ in a way that expected.py does not list."""
+"""Compares TCP in sim-exec with Linux. Exits with 1 if a sequence differs, unless --report is given."""
 
 import argparse
 import json
@@ -10,7 +10,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import NamedTuple
 
-import expected
 import native
 import rounds
 import simulated
@@ -19,6 +18,8 @@ import simulated
 CONCURRENT_ROUNDS = 32
 # Load can delay a native round, so a difference counts only if it appears this many times.
 NATIVE_ATTEMPTS = 3
+# Timers race on Linux, so a sequence agrees if one of this many simulated runs reproduces it.
+TIMINGS = 20
 OTHER_END = {"client": "server", "server": "client"}
 
 
@@ -72,15 +73,48 @@ def parse(round_, output):
         if kind == "call" and round_.sequences[int(number)].steps[int(step)][end] == "drain":
             result += "+all" if int(received) == totals[number, OTHER_END[end]] else "+part"
         results[int(number)][Point(int(step), kind, end)] = result
-    assert len(results) == len(round_.sequences), "every sequence has observations"
     return results
 
 
 def first_difference(round_, number, linux, model):
+    assert linux and model, "every sequence has observations"
     for point in sorted(linux.keys() | model.keys()):
         if linux.get(point) != model.get(point):
             return Difference(round_, number, point, linux.get(point, "missing"), model.get(point, "missing"))
     return None
+
+
+def transcribe(round_, sequence, results):
+    """Returns a line for the unit test, with `;` between the steps.
+
+    A step has a call (`c:send`, `s:send=EPIPE`) or a fault with the ends on its machine (`kill@s`),
+    and then the events that have changed (`c=IN|RDHUP`).
+    """
+    is_accepted = bool(sequence.steps[rounds.SETUP_STEPS - 1])
+    steps = [] if is_accepted else ["unaccepted"]
+    events = dict.fromkeys(OTHER_END if is_accepted else ["client"], "none")
+    for step in range(rounds.SETUP_STEPS, len(sequence.steps)):
+        words = []
+        if fault := round_.faults.get(step):
+            words.append(fault.kind + "@" + "".join(end[0] for end, at in sequence.machines.items() if at == fault.machine))
+        for end, call in sequence.steps[step].items():
+            if result := results.get(Point(step, "call", end)):
+                words.append(f"{end[0]}:{call}={result}".removesuffix("=ok"))
+        for end, before in events.items():
+            events[end] = results.get(Point(step, "poll", end), before)
+            if events[end] != before:
+                words.append(f"{end[0]}={events[end]}")
+        steps.append(" ".join(words))
+    return ";".join(steps)
+
+
+def record(seeds, out):
+    """Yields the first native result of each sequence as a line."""
+    for seed in seeds:
+        round_ = rounds.generate(seed)
+        results = parse(round_, (out / str(seed) / "linux-0.txt").read_text())
+        for number, sequence in enumerate(round_.sequences):
+            yield transcribe(round_, sequence, results[number]) + "\n"
 
 
 def compare(seed, arguments, simulator):
@@ -89,22 +123,22 @@ def compare(seed, arguments, simulator):
     program = arguments.out.resolve() / str(seed) / "round.json"
     program.parent.mkdir(parents=True, exist_ok=True)
     program.write_text(json.dumps(asdict(round_)))
-    trace = simulator.submit(simulated.run, round_, program, arguments.sim.resolve())
-    explained = []
     numbers = range(len(round_.sequences))
     for attempt in range(1 if arguments.reuse else NATIVE_ATTEMPTS):
         saved = program.with_name(f"linux-{attempt}.txt")
         if not (arguments.reuse and saved.exists()):
             saved.write_text(native.run(round_, program))
         linux = parse(round_, saved.read_text())
-        model = parse(round_, trace.result())
-        found = [it for number in numbers if (it := first_difference(round_, number, linux[number], model[number]))]
-        explained += filter(expected.explain, found)
-        unexplained = [it for it in found if not expected.explain(it)]
-        numbers = [it.number for it in unexplained]
-        if not numbers:
-            break
-    return explained + unexplained
+        differences = {}
+        for timing in range(TIMINGS):
+            trace = simulator.submit(simulated.run, round_, numbers, timing, program.parent, arguments.sim.resolve())
+            model = parse(round_, trace.result())
+            found = {it: first_difference(round_, it, linux[it], model[it]) for it in numbers}
+            differences = found | differences
+            numbers = [number for number in numbers if found[number]]
+            if not numbers:
+                return []
+    return [differences[number] for number in numbers]
 
 
 def main():
@@ -114,19 +148,18 @@ def main():
     parser.add_argument("--rounds", type=int, default=16, help="run this many rounds")
     parser.add_argument("--first", type=int, default=0, help="start at this seed")
     parser.add_argument("--reuse", action="store_true", help="use the first native results in --out again")
+    parser.add_argument("--report", action="store_true", help="list the differences without failing")
+    parser.add_argument("--record", type=Path, help="write the native results here, for the unit test")
     arguments = parser.parse_args()
     seeds = range(arguments.first, arguments.first + arguments.rounds)
     with ThreadPoolExecutor(1) as simulator, ThreadPoolExecutor(CONCURRENT_ROUNDS) as pool:
         differences = [it for found in pool.map(lambda seed: compare(seed, arguments, simulator), seeds) for it in found]
-    reasons = Counter(map(expected.explain, differences))
-    unexpected = reasons.pop(None, 0)
-    print(f"{len(seeds) * rounds.SEQUENCES} sequences: {reasons.total()} expected differences, {unexpected} unexpected")
-    for reason, count in reasons.most_common():
-        print(f"{count:6} {reason}")
+    if arguments.record:
+        arguments.record.write_text("".join(record(seeds, arguments.out)))
+    print(f"{len(seeds) * rounds.SEQUENCES} sequences from seed {arguments.first}: {len(differences)} differ from Linux")
     for difference in differences:
-        if not expected.explain(difference):
-            print(difference)
-    return 1 if unexpected else 0
+        print(difference)
+    return 1 if differences and not arguments.report else 0
 
 
 if __name__ == "__main__":

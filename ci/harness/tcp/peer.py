@@ -189,6 +189,8 @@ def run(program, machine, start):
 
 
 def main():
+    # The simulator makes output unbuffered, which would cost a system call for each word.
+    sys.stdout.reconfigure(line_buffering=False, write_through=False)
     with open(sys.argv[1]) as file:
         program = json.load(file)
     start = int(sys.argv[3]) if sys.argv[3:] else None

@@ -22,5 +22,5 @@ fn modules_of_a_layer_form_no_cycle() {
 fn disk_and_vfs_do_not_import_the_kernel() {
     Crate::read("harness/linux")
         .imports_in(&[])
-        .assert_layers(&["disk", "source", "vfs", "kernel"]);
+        .assert_layers(&["disk", "source", "vfs", "tcp", "kernel"]);
 }

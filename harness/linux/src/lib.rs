@@ -2,7 +2,8 @@
 //!
 //! The caller, or *conductor*, creates one [`kernel::Shared`] for a run, and a [`kernel::Machine`]
 //! for each host. Booting a machine gives a [`kernel::Kernel`], on which the conductor starts jobs.
-//! It then alternates between [`kernel::Kernel::run_next`] and [`kernel::Shared::take_events`].
+//! It then alternates between [`kernel::Shared::run_network`], [`kernel::Kernel::run_next`] and
+//! [`kernel::Shared::take_events`].
 //! Tools take part through the traits of [`kernel::hooks`]. `docs/ARCHITECTURE.md` follows a system
 //! call through the modules.
 //!
@@ -23,4 +24,5 @@ pub mod kernel;
 pub mod schedule;
 pub mod source;
 pub mod stalls;
+mod tcp;
 pub mod vfs;

@@ -21,9 +21,6 @@ use std::io;
 use std::task::{Context, Poll};
 use tokio::io::ReadBuf;
 
-/// How long a closed socket waits for the end of its peer's stream (`tcp_fin_timeout`).
-const FIN_TIMEOUT_NS: u64 = 60_000_000_000;
-
 /// What happens to data that is written to a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteEffect {
@@ -247,20 +244,6 @@ impl Net {
         }
     }
 
-    /// See [`SimRead::reopen_window`](super::SimRead::reopen_window).
-    pub(super) fn reopen_window(&mut self, me: ConnRef) {
-        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
-            return;
-        };
-        let here = conn.sides[me.side].host;
-        let there = conn.sides[1 - me.side].host;
-        let pipe = &mut conn.pipes[1 - me.side];
-        // The end of the stream alone needs no space, so it has not waited for the window.
-        if routes.is_blocked(there, here) && pipe.holds_bytes() {
-            pipe.hold_unread();
-        }
-    }
-
     pub(super) fn poll_write(
         &mut self,
         env: &mut Env<'_>,
@@ -304,94 +287,6 @@ impl Net {
             WriteEffect::Lost => pipe.discard(count),
         }
         Poll::Ready(Ok(count))
-    }
-
-    /// See [`SimWrite::probe`](super::SimWrite::probe).
-    pub(super) fn probe(&mut self, env: &mut Env<'_>, me: ConnRef) -> bool {
-        let Some(Usable {
-            conn,
-            routes,
-            machines,
-        }) = self.usable(me)
-        else {
-            return false;
-        };
-        let here = conn.sides[me.side].host;
-        let there = conn.sides[1 - me.side].host;
-        let responds = !routes.is_blocked(here, there)
-            && !routes.is_blocked(there, here)
-            && machines[there.index()].powered
-            && !conn.is_silent;
-        if responds && !conn.is_accepted_by_peer(me.side, env.now_ns) {
-            conn.schedule_reset(env, routes, me.side, 0);
-        }
-        responds
-    }
-
-    /// See [`SimWrite::awaits_ack`](super::SimWrite::awaits_ack).
-    pub(super) fn awaits_ack(&mut self, me: ConnRef) -> bool {
-        self.usable(me).is_some_and(|Usable { conn, .. }| {
-            let pipe = &conn.pipes[me.side];
-            // A closed socket acknowledges the end of the stream without reading it.
-            pipe.awaits_ack() || pipe.is_end_unread() && !conn.has_closed_in_order(1 - me.side)
-        })
-    }
-
-    pub(super) fn lift_window(&mut self, me: ConnRef) {
-        if let Some(Usable { conn, .. }) = self.usable(me) {
-            conn.pipes[me.side].lift_window();
-        }
-    }
-
-    pub(super) fn poll_reset(
-        &mut self,
-        env: &mut Env<'_>,
-        me: ConnRef,
-        cx: &Context<'_>,
-    ) -> Poll<()> {
-        let Some(Usable { conn, .. }) = self.usable(me) else {
-            return Poll::Pending;
-        };
-        let broken_ns = conn.sides[me.side].broken_ns;
-        if broken_ns <= env.now_ns {
-            return Poll::Ready(());
-        }
-        (conn.pipes[me.side].writer).wait(env.timers, cx, env.now_ns, broken_ns);
-        Poll::Pending
-    }
-
-    /// Sends a reset instead of the end of the stream.
-    pub(super) fn reset(&mut self, env: &mut Env<'_>, me: ConnRef) {
-        let Some(Usable { conn, routes, .. }) = self.usable(me) else {
-            return;
-        };
-        let here = conn.sides[me.side].host;
-        let there = conn.sides[1 - me.side].host;
-        let pipe = &mut conn.pipes[me.side];
-        if pipe.is_severed() {
-            return;
-        }
-        if routes.get(here, there).partitions > 0 {
-            // No socket remains that could retransmit the data or the reset.
-            return self.abandon(env, me);
-        }
-        pipe.seal();
-        match routes.latency(here, there, pipe.key.and(purpose::RESET)) {
-            Some(latency_ns) => {
-                let at_ns = pipe.last_due_ns().max(env.now_ns + latency_ns);
-                conn.breaks_at(env, 1 - me.side, at_ns);
-            }
-            // The route is clogged.
-            None => conn.sides[1 - me.side].reset_pending = true,
-        }
-    }
-
-    /// See [`SimWrite::abandon`](super::SimWrite::abandon).
-    pub(super) fn abandon(&mut self, env: &mut Env<'_>, me: ConnRef) {
-        if let Some(Usable { conn, .. }) = self.usable(me) {
-            let pipe = &mut conn.pipes[me.side];
-            pipe.sever(pipe.arrived(env.now_ns));
-        }
     }
 
     pub(super) fn shut(&mut self, env: &mut Env<'_>, me: ConnRef) {
@@ -460,7 +355,6 @@ impl Net {
 
 /// How many of `len` bytes a write accepts.
 fn accepted(pipe: &Pipe, config: &NetConfig, len: usize) -> usize {
-    let len = len.min(config.segment_bytes as usize);
     let fits = pipe.free_capacity().min(len);
     let key = pipe.key.and(purpose::SHORT).and(pipe.chunks);
     if fits > 1 && key.chance(config.short_write_permille) {
@@ -492,23 +386,6 @@ impl Conn {
     /// The side on this host; 0 if the host is connected to itself.
     pub(super) fn side_on(&self, host: HostId) -> Option<usize> {
         self.sides.iter().position(|side| side.host == host)
-    }
-
-    /// True if `side` has closed its socket with the end of the stream, and not with a reset.
-    fn has_closed_in_order(&self, side: usize) -> bool {
-        matches!(self.sides[side].state, SideState::Closed | SideState::Dead)
-            && self.pipes[side].is_shut()
-            && !self.pipes[side].is_severed()
-    }
-
-    /// True if the peer of `side` acknowledges a probe, and false if it responds with a reset.
-    fn is_accepted_by_peer(&self, side: usize, now_ns: u64) -> bool {
-        let back = &self.pipes[1 - side];
-        if self.has_closed_in_order(1 - side) {
-            let lingers = back.holds_bytes() || now_ns < back.last_due_ns() + FIN_TIMEOUT_NS;
-            return lingers && !self.pipes[side].awaits_ack();
-        }
-        self.sides[1 - side].state == SideState::Open && !back.is_severed()
     }
 
     /// Determines what happens to data written by `side`.
@@ -617,7 +494,7 @@ impl Conn {
 
 /// Flips one bit. Half of the flips are aimed at the first four bytes, where protocols usually have
 /// a length that must be used before any checksum can be verified.
-fn corrupted(data: &[u8], key: Key) -> Vec<u8> {
+pub(super) fn corrupted(data: &[u8], key: Key) -> Vec<u8> {
     let mut data = data.to_vec();
     let key = key.and(purpose::CORRUPT);
     let is_aimed = key.and(2).below(2) == 0;

@@ -31,8 +31,6 @@ pub(super) struct Backlog {
     serial: u64,
     waiting: VecDeque<Incoming>,
     waiter: Waiter,
-    /// Set while the listening process reports that its accept queue is full.
-    is_full: bool,
 }
 
 /// The result of a connection request.
@@ -71,7 +69,6 @@ impl Net {
             serial,
             waiting: VecDeque::new(),
             waiter: Waiter::default(),
-            is_full: false,
         };
         self.listeners.insert((host, port), backlog);
         Ok((port, serial))
@@ -96,12 +93,6 @@ impl Net {
         for Incoming { conn, .. } in backlog.into_iter().flat_map(|backlog| backlog.waiting) {
             self.drop_half(env, conn, Half::Read);
             self.drop_half(env, conn, Half::Write);
-        }
-    }
-
-    pub(super) fn set_listener_full(&mut self, host: HostId, port: u16, is_full: bool) {
-        if let Some(backlog) = self.listeners.get_mut(&(host, port)) {
-            backlog.is_full = is_full;
         }
     }
 
@@ -133,14 +124,18 @@ impl Net {
         Poll::Pending
     }
 
-    pub(super) fn dial(&mut self, from: HostId, from_ip: IpAddr, to: HostId, port: u16) -> Dial {
+    pub(super) fn count_dial(&mut self, from: HostId, to: HostId) -> Key {
         let route = self.routes.get_mut(from, to);
         route.dials += 1;
         let nth = route.dials;
-        let key = (self.key)
+        (self.key)
             .and(from.index() as u64)
             .and(to.index() as u64)
-            .and(nth);
+            .and(nth)
+    }
+
+    pub(super) fn dial(&mut self, from: HostId, from_ip: IpAddr, to: HostId, port: u16) -> Dial {
+        let key = self.count_dial(from, to);
         let machine = self.machine_mut(from);
         Dial {
             from,
@@ -173,7 +168,7 @@ impl Net {
         let conn = self.connect(dial, there.pid);
         let backlog = (self.listeners).get_mut(&(dial.to, dial.port));
         let backlog = backlog.expect("the listener exists");
-        if backlog.is_full || backlog.waiting.len() >= BACKLOG_MAX {
+        if backlog.waiting.len() >= BACKLOG_MAX {
             self.remove(conn.slot);
             return DialResult::Lost;
         }

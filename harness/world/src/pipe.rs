@@ -99,16 +99,6 @@ impl Pipe {
         self.taken > 0
     }
 
-    /// True if the writer has closed the pipe, and the reader has not seen that yet.
-    pub(super) fn is_end_unread(&self) -> bool {
-        self.shut && !self.ended
-    }
-
-    /// Accepts any amount of data from now on.
-    pub(super) fn lift_window(&mut self) {
-        self.window = usize::MAX;
-    }
-
     pub(super) fn is_shut(&self) -> bool {
         self.shut
     }
@@ -245,13 +235,6 @@ impl Pipe {
         }
     }
 
-    /// Holds all unread data, as if it had not left its sender.
-    pub(super) fn hold_unread(&mut self) {
-        for delivery in &mut self.deliveries {
-            delivery.due_ns = NEVER;
-        }
-    }
-
     /// Releases held data after the route is unblocked. Chunks arrive in order, each after the
     /// latency that `latency_ns` returns for it.
     pub(super) fn release(
@@ -272,11 +255,6 @@ impl Pipe {
         }
         self.last_due_ns = last_ns;
         self.reader.wake_at(timers, now_ns, self.next_due_ns());
-    }
-
-    /// Severs the pipe behind everything that has been written, including the end of the stream.
-    pub(super) fn seal(&mut self) {
-        self.severed = true;
     }
 
     /// Keeps the first `keep` unread bytes and drops the rest.

@@ -27,10 +27,8 @@ pub struct NetConfig {
     /// Latency of a host to itself.
     pub loopback: LatencyModel,
     /// Bytes in one direction of a connection that may be unread or in flight before the writer has
-    /// to wait; at least 1.
+    /// to wait; at least 1. A kernel that has its own windows uses it as the size of a segment.
     pub window_bytes: u64,
-    /// The most bytes that travel together; at least 1.
-    pub segment_bytes: u64,
     /// The probability that a write accepts only part of the data, in thousandths.
     pub short_write_permille: u64,
     /// Maximum time until a side detects that its connection is broken. Some sides never detect it.
@@ -50,7 +48,6 @@ impl Default for NetConfig {
             latency: LatencyModel::us(100, 400),
             loopback: LatencyModel::us(5, 5),
             window_bytes: 256 * 1024,
-            segment_bytes: u64::MAX,
             short_write_permille: 0,
             notice_ns_max: 2_000_000_000,
             retransmit_ns_max: 500_000_000,
@@ -88,7 +85,7 @@ impl Route {
         self.partitions > 0 || self.clogs > 0
     }
 
-    fn latency(&self, key: Key) -> u64 {
+    pub(super) fn latency(&self, key: Key) -> u64 {
         let extra = match self.extra_ns {
             0 => 0,
             most => key.and(purpose::EXTRA).upto(most),

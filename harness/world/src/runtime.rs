@@ -71,11 +71,6 @@ impl SimRuntime {
         self.process.host
     }
 
-    /// Connects from the given local port.
-    pub async fn connect_from(&self, port: u16, to: SocketAddr) -> io::Result<(SimRead, SimWrite)> {
-        stream::connect(&self.process, Some(port), to).await
-    }
-
     /// True time, for histories and tests. Real processes have no such clock.
     pub fn true_ns(&self) -> u64 {
         self.process.inner.timers.now_ns()
@@ -138,7 +133,7 @@ impl Runtime for SimRuntime {
     }
 
     async fn connect(&self, addr: SocketAddr) -> io::Result<(SimRead, SimWrite)> {
-        stream::connect(&self.process, None, addr).await
+        stream::connect(&self.process, addr).await
     }
 
     /// Opens a directory. A simulated host has one disk, so a separate log directory is ignored.

@@ -45,14 +45,6 @@ fn halves(process: &Process, conn: ConnRef) -> (SimRead, SimWrite) {
     (read, SimWrite { process, conn })
 }
 
-impl SimRead {
-    /// Reports that a kernel's receive buffer was full and has space again. On a real network, the
-    /// unread data would still be at its sender, so a blocked route holds it.
-    pub fn reopen_window(&self) {
-        (self.process).act(|state, _| state.net.reopen_window(self.conn));
-    }
-}
-
 impl AsyncRead for SimRead {
     fn poll_read(
         self: Pin<&mut Self>,
@@ -71,45 +63,6 @@ impl Drop for SimRead {
         let conn = self.conn;
         self.process
             .act(|state, env| state.net.drop_half(env, conn, Half::Read));
-    }
-}
-
-/// Kernel-level operations on a connection, such as sending and detecting resets.
-impl SimWrite {
-    /// Sends a retransmission, a window update or a keepalive probe. Returns true if the peer's machine
-    /// responds. If it has lost the connection, its response is a reset, which takes a round trip.
-    pub fn probe(&self) -> bool {
-        let responds = (self.process).act(|state, env| state.net.probe(env, self.conn));
-        responds.unwrap_or(false)
-    }
-
-    /// True if the peer has yet to acknowledge data or the end of the stream.
-    pub fn awaits_ack(&self) -> bool {
-        let awaits = (self.process).act(|state, _| state.net.awaits_ack(self.conn));
-        awaits.unwrap_or(false)
-    }
-
-    /// Lets writes exceed the window, so that the network can take over the buffer of a closed socket.
-    pub fn lift_window(&self) {
-        (self.process).act(|state, _| state.net.lift_window(self.conn));
-    }
-
-    /// Ends the connection without notifying the peer. Data that has not arrived yet is lost.
-    pub fn abandon(&self) {
-        (self.process).act(|state, env| state.net.abandon(env, self.conn));
-    }
-
-    /// Waits until a reset arrives.
-    pub fn poll_reset(&self, cx: &Context<'_>) -> Poll<()> {
-        let reset = (self.process).act(|state, env| state.net.poll_reset(env, self.conn, cx));
-        reset.unwrap_or(Poll::Pending)
-    }
-
-    /// Aborts the connection: the peer receives the data in flight and then a reset. In a partition,
-    /// both are lost.
-    pub fn reset(&self) {
-        self.process
-            .act(|state, env| state.net.reset(env, self.conn));
     }
 }
 
@@ -169,15 +122,6 @@ pub(super) fn listen(process: &Process, addr: SocketAddr) -> io::Result<SimListe
     })
 }
 
-impl SimListener {
-    /// Makes the listener drop connection requests, as a kernel does while its backlog is full.
-    pub fn set_full(&self, is_full: bool) {
-        let host = self.process.host;
-        let port = self.addr.port();
-        (self.process).act(|state, _| state.net.set_listener_full(host, port, is_full));
-    }
-}
-
 impl Listener for SimListener {
     type Read = SimRead;
     type Write = SimWrite;
@@ -215,10 +159,9 @@ impl Drop for SimListener {
     }
 }
 
-/// Connects from `port`, or from the host's next ephemeral port.
+/// Connects from the host's next ephemeral port.
 pub(super) async fn connect(
     process: &Process,
-    port: Option<u16>,
     addr: SocketAddr,
 ) -> io::Result<(SimRead, SimWrite)> {
     let dial = process.act(|state, env| {
@@ -230,9 +173,7 @@ pub(super) async fn connect(
             HostId::at(to?)
         };
         let from_ip = state.host(process.host).ip;
-        let mut dial = state.net.dial(process.host, from_ip, to, addr.port());
-        dial.from_addr
-            .set_port(port.unwrap_or(dial.from_addr.port()));
+        let dial = state.net.dial(process.host, from_ip, to, addr.port());
         let numbers = [to.index() as u64, addr.port().into(), 0];
         (env.trace).numbers(env.now_ns, process.host.0, TraceKind::Dial, numbers);
         Some(dial)

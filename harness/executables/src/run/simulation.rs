@@ -69,11 +69,7 @@ impl Simulation<'_> {
         prepared: &Prepared,
     ) -> Result<Attempt, String> {
         let tracer = attempts::create_tracer(self.spec, loops)?;
-        let mut config = scenario.world((1, u16::MAX), keep);
-        // A small window would make a healthy link slow.
-        config.network.segment_bytes = config.network.window_bytes;
-        config.network.window_bytes = world::NetConfig::default().window_bytes;
-        let ran = world::run_here(config, async |world: World| {
+        let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
             let conductor =
                 Conductor::new(self.spec, scenario, world, tracer.clone(), &observation);
             phases::run(conductor.with_setups(prepared), &observation).await

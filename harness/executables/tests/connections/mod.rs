@@ -26,7 +26,7 @@ fn check(name: &str, scripts: [&str; 2], plan: &[&str], expected: &str) {
     compiler.args([source, "-o"]).arg(dir.join("peer"));
     assert!(compiler.status().unwrap().success());
     let mut scenario = planned(&system, &plan.join(","));
-    scenario.network.window_bytes = 64 << 10;
+    scenario.network.window_bytes = 64;
     for seed in 0..4 {
         scenario.seed = seed;
         let trace = system.run(&scenario, Keep::Everything).trace;
@@ -52,7 +52,7 @@ fn idle_end_does_not_notice_a_lost_connection() {
 
 #[test]
 fn kill_closes_sockets() {
-    check("unsent", [".r", "W"], &[KILL], "end after 600000 bytes");
+    check("unsent", [".r", "W"], &[KILL], "end after 400000 bytes");
     check("unread", ["wr", "."], &[KILL], RESET);
 }
 
@@ -64,4 +64,28 @@ fn closed_socket_with_unsent_data_rejects_new_data() {
 #[test]
 fn user_timeout_limits_the_wait_for_a_closed_window() {
     check("timeout", ["tWr", "."], &[], "Connection timed out");
+}
+
+#[test]
+fn small_segments_do_not_slow_a_healthy_link() {
+    check("fast", ["lWWWWWce", "d"], &[], "early");
+}
+
+#[test]
+fn sender_keeps_its_data_until_it_is_acknowledged() {
+    check("queued", [".wq", "."], &[ISOLATE], "1 queued");
+    check("linger", ["lWce", "..d"], &[], "late");
+    check("healed", ["r", ".wc"], &[ISOLATE], "end after 1 bytes");
+    let power_cut = POWER_CUT.replace("500", "2000");
+    check("unpowered", ["r", ".wc"], &[ISOLATE, &power_cut], "hangs");
+}
+
+#[test]
+fn clog_delays_data_and_break_resets_the_connection() {
+    let clog =
+        "{ at_ms = 0, for_ms = 3000, fault = { kind = 'clog', a = 'server 2', b = 'server 1' } }";
+    check("clog", ["r", ".Wc"], &[clog], "end after 400000 bytes");
+    check("clog-delay", ["de", ".wc"], &[clog], "late");
+    let broken = "{ at_ms = 500, fault = { kind = 'break-connections', target = 'server 2' } }";
+    check("break", ["kr", "."], &[broken], RESET);
 }

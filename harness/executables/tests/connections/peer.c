@@ -7,10 +7,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <time.h>
 #include <unistd.h>
 
-// More than the receiver's buffer and the window can hold, but less than those and the sender's buffer.
-static char buffer[600000];
+// More than the receiver's buffer can hold, but less than the sender's.
+static char buffer[400000];
 
 static int open_connection(void) {
     struct sockaddr_in address = {AF_INET, htons(7000), {inet_addr("10.0.0.2")}};
@@ -35,12 +37,20 @@ int main(int argc, char **argv) {
     if (open("started", O_CREAT | O_EXCL, 0600) < 0) pause();
     sync();
     int fd = open_connection();
+    int queued;
+    time_t began = time(NULL);
     for (char *step = argv[1]; *step; step++) {
         if (*step == '.') sleep(2);
         if (*step == 'w') send(fd, buffer, 1, 0);
         if (*step == 'W') send(fd, buffer, sizeof buffer, 0);
         if (*step == 's') shutdown(fd, SHUT_WR);
         if (*step == 't') setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){1000}, sizeof(int));
+        if (*step == 'l') setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 9}, sizeof(struct linger));
+        if (*step == 'q' && !ioctl(fd, TIOCOUTQ, &queued)) dprintf(1, "result: %d queued\n", queued);
+        if (*step == 'e') dprintf(1, "result: %s\n", time(NULL) - began > 2 ? "late" : "early");
+        if (*step == 'k') setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){1}, sizeof(int));
+        if (*step == 'k') setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
+        while (*step == 'd' && read(fd, buffer, sizeof buffer) > 0) {}
         if (*step == 'r') read_to_end(fd);
         if (*step == 'c') close(fd);
     }

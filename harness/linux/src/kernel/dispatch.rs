@@ -49,7 +49,7 @@ impl Task {
             preadv2 => self.read_file(&*self.file(ia)?, &self.buffers(b, c)?, self.transfer((d != u64::MAX).then_some(d), f as i32)?).await,
             pwritev2 => self.write_file(&*self.file(ia)?, &self.buffers(b, c)?, self.transfer((d != u64::MAX).then_some(d), f as i32)?).await,
             sendfile => self.sys_sendfile(ia, ib, c, d).await,
-            close => self.sys_close(ia),
+            close => self.sys_close_lingering(ia).await,
             close_range => self.sys_close_range(a as u32, b as u32, c as u32),
             dup => self.add_file(self.file(ia)?, 0, 0),
             dup2 if ia == ib => self.file(ia).map(|_| ia as u64),

@@ -5,7 +5,7 @@
 
 use super::hooks::{Direction, FaultPoint, Hooks, Message};
 use super::segments::Segments;
-use super::time_wait::TimeWait;
+use super::tcp_table::TcpTable;
 use super::{Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Shared, Unimplemented};
 use crate::datagram_faults::DatagramFault;
 use crate::disk::{Disk, Inode, Snapshot, Time};
@@ -96,7 +96,7 @@ pub(super) struct Volatile {
     /// `None` while the power is off.
     file_system: RefCell<Option<Rc<FileSystem>>>,
     pub(super) segments: RefCell<Segments>,
-    pub(super) time_wait: RefCell<TimeWait>,
+    pub(super) tcp: TcpTable,
 }
 
 /// The random streams are separate, so that a further sample from one does not shift the others.
@@ -237,7 +237,7 @@ impl Machine {
     fn power_off(&self) {
         self.volatile.file_system.take();
         self.volatile.segments.take();
-        self.volatile.time_wait.take();
+        self.volatile.tcp.clear();
     }
 
     /// Applies a power cut to the files of a stopped machine, and logs what is lost.
@@ -412,6 +412,11 @@ impl Machine {
     /// How often the machine's command has been started.
     pub fn starts(&self) -> u64 {
         self.shared.world.pid(self.host)
+    }
+
+    /// What the machines of this run have in common.
+    pub fn shared(&self) -> &Shared {
+        &self.shared
     }
 
     /// The name that reports use.

@@ -183,10 +183,11 @@ impl Task {
             return unsupported("MSG_MORE is not simulated for UDP");
         }
         let put = |done: u64| match socket.incoming.error.get() {
+            _ if socket.is_tcp() => self.send_tcp(socket, from, done),
             Some(_) if done > 0 => fail(Errno::EPIPE),
             Some(_) => fail(socket.incoming.error.take().unwrap_or(Errno::EPIPE)),
             None if socket.kind == SOCK_STREAM => {
-                self.send_bytes(socket, from, done, &mut envelope)
+                self.send_unix_bytes(socket, from, done, &mut envelope)
             }
             None if socket.is_write_shut.get() => fail(Errno::EPIPE),
             None => self.send_message(socket, from, &envelope),
@@ -200,7 +201,7 @@ impl Task {
         }
     }
 
-    fn send_bytes(
+    fn send_unix_bytes(
         &self,
         socket: &Socket,
         from: &Buffers,
@@ -210,29 +211,14 @@ impl Task {
         let pipe = socket.outgoing();
         match socket.state.get() {
             State::Connected if !pipe.is_write_closed.get() => {}
-            State::Connecting => return fail(Errno::EAGAIN),
-            State::Idle if socket.family == AF_UNIX => return fail(Errno::ENOTCONN),
+            State::Idle => return fail(Errno::ENOTCONN),
             _ => return fail(Errno::EPIPE),
         }
         if from.len() == 0 {
             return Ok(0);
         }
-        if socket.incoming.is_write_closed.get() {
-            socket.end_time_wait_of_peer();
-        }
-        let rejecting = (socket.partner.borrow().upgrade()).filter(|it| it.resets_on_data());
-        if pipe.is_read_closed.get() || rejecting.is_some() {
-            if socket.family == AF_UNIX {
-                return fail(Errno::EPIPE);
-            }
-            // The write takes what fits into the buffer, because a TCP sender learns only from the
-            // subsequent reset that the peer has closed.
-            let count = self.gather(from, done, pipe.capacity())?.len();
-            socket.receive_reset();
-            if let Some(partner) = rejecting {
-                partner.receive_reset();
-            }
-            return Ok(count as u64);
+        if pipe.is_read_closed.get() {
+            return fail(Errno::EPIPE);
         }
         if pipe.free() == 0 {
             return fail(Errno::EAGAIN);
@@ -334,11 +320,12 @@ impl Task {
             is_truncated: false,
             envelope: Envelope::default(),
         };
-        let is_inet = socket.family == AF_INET;
         let attempt = || {
+            if socket.is_tcp() {
+                return self.receive_tcp(socket, into, flags, &mut received.count);
+            }
             let incoming = &socket.incoming;
-            let has_ended = socket.is_read_shut.get()
-                && (socket.kind == SOCK_STREAM || deadline != Deadline::Now);
+            let has_ended = socket.is_read_shut.get() && deadline != Deadline::Now;
             if has_ended && incoming.is_empty() && incoming.error.get().is_none() {
                 return Ok(());
             }
@@ -358,9 +345,6 @@ impl Task {
                 };
                 return Ok(());
             }
-            if has(MSG_PEEK) {
-                received.count = 0;
-            }
             loop {
                 if received.count > 0
                     && socket.incoming.is_empty()
@@ -369,14 +353,7 @@ impl Task {
                     return Ok(());
                 }
                 let (data, envelope) = socket.incoming.peek_bytes(into.len() - received.count)?;
-                if data.is_empty() && incoming.is_write_closed.get() {
-                    self.kernel.note_end_of_stream(socket);
-                }
-                received.count += if is_inet && has(MSG_TRUNC) {
-                    data.len() as u64
-                } else {
-                    self.scatter(into, received.count, &data)?
-                };
+                received.count += self.scatter(into, received.count, &data)?;
                 // The data stays in the buffer if it cannot be copied.
                 if !has(MSG_PEEK) {
                     incoming.discard(data.len());
@@ -385,16 +362,8 @@ impl Task {
                 let is_complete = received.count == into.len()
                     || data.is_empty()
                     || !received.envelope.files.is_empty();
-                if !has(MSG_WAITALL) || is_complete || has_ended {
+                if !has(MSG_WAITALL) || is_complete || has(MSG_PEEK) {
                     return Ok(());
-                }
-                if has(MSG_PEEK) {
-                    let may_grow = is_inet && !incoming.is_write_closed.get();
-                    return if may_grow {
-                        fail(Errno::EAGAIN)
-                    } else {
-                        Ok(())
-                    };
                 }
             }
         };

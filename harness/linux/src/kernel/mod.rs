@@ -37,6 +37,7 @@ mod machine;
 mod memory;
 mod messages;
 mod netlink;
+mod network;
 mod omissions;
 mod open_ports;
 mod pace;
@@ -60,8 +61,8 @@ mod strace;
 mod system;
 mod task;
 mod tcp;
+mod tcp_table;
 mod time;
-mod time_wait;
 mod transfer;
 mod unimplemented;
 mod waiting;
@@ -261,7 +262,6 @@ impl Kernel {
         for process in self.processes.take().values() {
             self.release(process);
         }
-        // The connections end last, because closing a socket decides between a FIN and a reset.
         self.executor.clear();
     }
 

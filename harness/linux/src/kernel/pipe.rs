@@ -24,7 +24,7 @@ const ATOMIC_BYTES: u64 = 4096;
 /// standard error.
 const FIRST_NUMBER: u64 = 1 << 20;
 
-/// One direction of a pipe or a socket.
+/// One direction of a pipe or a socket. TCP uses its events, but keeps the data in an endpoint.
 pub(super) struct Pipe {
     /// The inode number of the pipe or the socket.
     pub(super) number: u64,
@@ -33,8 +33,6 @@ pub(super) struct Pipe {
     /// The inode of a named pipe.
     pub(super) fifo: OnceCell<Location>,
     kernel_waiters: Rc<WaitQueue>,
-    /// Wakes the task that connects a socket to the network, at every change.
-    pub(super) waiters: WaitQueue,
     capacity: Cell<u64>,
     len: Cell<u64>,
     messages: RefCell<VecDeque<(VecDeque<u8>, Envelope)>>,
@@ -44,8 +42,6 @@ pub(super) struct Pipe {
     pub(super) is_read_closed: Cell<bool>,
     /// The pending error of the socket that reads from this buffer.
     pub(super) error: Cell<Option<Errno>>,
-    /// The stream had ended before its connection failed, so reads do not report the error.
-    is_complete: Cell<bool>,
     /// The readiness events for the reader (`arrivals`) and for the writer (`drains`).
     pub(super) arrivals: Edges,
     pub(super) drains: Edges,
@@ -63,14 +59,12 @@ impl Pipe {
             permissions: Cell::new(None),
             fifo: OnceCell::new(),
             kernel_waiters: kernel.waiters.clone(),
-            waiters: WaitQueue::default(),
             capacity: Cell::new(capacity),
             len: Cell::new(0),
             messages: RefCell::default(),
             is_write_closed: Cell::new(false),
             is_read_closed: Cell::new(false),
             error: Cell::new(None),
-            is_complete: Cell::new(false),
             arrivals: Edges::default(),
             drains: Edges::default(),
             ends: Default::default(),
@@ -107,7 +101,6 @@ impl Pipe {
     /// Counts an event in `arrivals` or `drains`, and wakes all waiters.
     pub(super) fn notify(&self, edges: &Edges) {
         edges.add();
-        self.waiters.notify_all();
         self.kernel_waiters.notify_all();
     }
 
@@ -124,13 +117,6 @@ impl Pipe {
     pub(super) fn set_error(&self, errno: Errno) {
         self.error.set(Some(errno));
         self.notify(&self.arrivals);
-    }
-
-    /// Ends the stream of a connection that has failed.
-    pub(super) fn close_with_error(&self, errno: Errno) {
-        self.is_complete.set(self.is_write_closed.get());
-        self.set_error(errno);
-        self.close_write();
     }
 
     /// Appends a message, regardless of the capacity.
@@ -158,9 +144,6 @@ impl Pipe {
 
     /// The result of reading from an empty buffer.
     fn nothing(&self) -> Result<(Vec<u8>, Envelope)> {
-        if self.is_complete.get() {
-            return Ok(Default::default());
-        }
         match self.error.take() {
             Some(errno) => fail(errno),
             None if self.is_write_closed.get() => Ok(Default::default()),

@@ -77,7 +77,8 @@ impl Kernel {
         mut address: SocketAddr,
         is_explicit: bool,
     ) -> Result {
-        let is_waiting = |address| is_explicit && socket.conflicts_with_time_wait(address);
+        let is_waiting =
+            |address| is_explicit && self.machine.volatile.tcp.is_occupied(socket, address);
         if !self.is_local(address.ip()) && socket.option(libc::IPPROTO_IP, libc::IP_FREEBIND) == 0 {
             return fail(Errno::EADDRNOTAVAIL);
         }

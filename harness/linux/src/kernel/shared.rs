@@ -3,6 +3,7 @@
 use super::hooks::Hooks;
 use super::inotify::Watchers;
 use super::machine::Machine;
+use super::network::Network;
 use super::{Event, Unimplemented};
 use crate::disk::{DiskModel, Inode, InodeId};
 use crate::inputs::Inputs;
@@ -32,6 +33,7 @@ pub struct Shared {
     /// The inotify instances of all machines, because a change to a volume notifies them all.
     pub(super) watchers: Rc<Watchers>,
     pub(super) unimplemented: RefCell<Unimplemented>,
+    pub(super) network: Network,
     machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
     events: RefCell<Vec<(HostId, Event)>>,
     digest: Cell<u64>,
@@ -81,6 +83,7 @@ impl Shared {
             volumes,
             watchers: Rc::default(),
             unimplemented: RefCell::default(),
+            network: Network::default(),
             machines: RefCell::default(),
             events: RefCell::default(),
             digest: Cell::new(0),

@@ -1,35 +1,29 @@
 //! Sockets: addresses, binding, connecting and accepting.
 //!
-//! A connection within one machine is a pair of buffers that both sockets share. A connection to
-//! another machine is carried by the simulated network; see `tcp`.
+//! A connection of Unix sockets is a pair of buffers that both sockets share. For TCP, see `tcp`.
 
-use super::abi::{self, Linger, Sockaddr, SockaddrIn, SockaddrIn6, SockaddrNl, Ucred};
+use super::abi::{self, Sockaddr, SockaddrIn, SockaddrIn6, SockaddrNl, Ucred};
 use super::descriptors::{Object, OpenFile};
 use super::ipv6::AddressUse;
-use super::machine::Machine;
 use super::pipe::Pipe;
 use super::poll::Readiness;
-use super::ports::choose_receiver;
 use super::task::{Task, Wait, optional, without_restart};
+use super::tcp_table::ControlBlock;
 use super::time::Deadline;
 use super::{Failure, Kernel, Result, check_flags, fail, unimplemented};
 use crate::disk::{InodeId, Kind};
+use crate::tcp::TcpState;
 use crate::vfs::Last;
-use gamekeeper_world::SimListener;
 use libc::*;
 use nix::errno::Errno;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::offset_of;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 /// The default of `rmem_default` and `wmem_default`.
 pub(super) const BUFFER_BYTES: u64 = 208 << 10;
-/// The time before a lost connection request is resent. It doubles with each attempt.
-const SYN_RETRY_NS: u64 = 1_000_000_000;
-/// The first request, and the default of `tcp_syn_retries` (`tcp(7)`).
-const SYN_ATTEMPTS_MAX: u32 = 7;
 const ADDRESS_BYTES_MAX: u32 = 128;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,17 +49,14 @@ pub(super) enum Endpoint {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     Idle,
-    Connecting,
+    /// For TCP, the socket has an endpoint, which may still be connecting or may have failed.
     Connected,
-    /// The connection was reset or has timed out, or connecting has failed.
-    Broken,
     Listening {
         backlog: usize,
     },
 }
 
 pub(super) struct Socket {
-    pub(super) machine: Weak<Machine>,
     /// `AF_INET`, `AF_UNIX` or `AF_NETLINK`. An IPv6 socket has `AF_INET` here.
     pub(super) family: i32,
     pub(super) is_ipv6: Cell<bool>,
@@ -80,19 +71,14 @@ pub(super) struct Socket {
     pub(super) options: RefCell<BTreeMap<(i32, i32), Vec<u8>>>,
     /// The connections that wait for `accept`.
     pub(super) pending: RefCell<VecDeque<Rc<Socket>>>,
-    /// Receives the connections from other machines. Sockets with `SO_REUSEPORT` share it.
-    pub(super) listener: RefCell<Option<Rc<RefCell<SimListener>>>>,
-    /// The other end of a connection within the machine.
-    pub(super) partner: RefCell<Weak<Socket>>,
+    pub(super) tcp: RefCell<Option<Rc<ControlBlock>>>,
     /// Whether `connect` has started a connection and has not returned its outcome yet.
     is_outcome_due: Cell<bool>,
     /// Whether a datagram of this socket has ever met a closed port.
     pub(super) was_refused: Cell<bool>,
-    /// The effects of `shutdown` that the peer does not notice.
+    /// The effects of `shutdown` on a datagram socket.
     pub(super) is_read_shut: Cell<bool>,
     pub(super) is_write_shut: Cell<bool>,
-    /// Whether `shutdown` has ended the outgoing stream before the peer ended its own.
-    pub(super) has_ended_first: Cell<bool>,
     /// The processes that have created this socket and its peer, for `SO_PEERCRED`.
     pub(super) owner: Cell<Ucred>,
     pub(super) peer_owner: Cell<Ucred>,
@@ -106,7 +92,6 @@ impl Socket {
             _ => Address::Unix(Vec::new()),
         };
         Rc::new(Socket {
-            machine: Rc::downgrade(&kernel.machine),
             family,
             is_ipv6: Cell::new(false),
             kind,
@@ -117,13 +102,11 @@ impl Socket {
             outgoing: RefCell::new(Pipe::new(kernel, BUFFER_BYTES)),
             options: RefCell::default(),
             pending: RefCell::default(),
-            listener: RefCell::default(),
-            partner: RefCell::default(),
+            tcp: RefCell::default(),
             is_outcome_due: Cell::new(false),
             was_refused: Cell::new(false),
             is_read_shut: Cell::new(false),
             is_write_shut: Cell::new(false),
-            has_ended_first: Cell::new(false),
             owner: Cell::default(),
             peer_owner: Cell::new(Ucred {
                 process: 0,
@@ -137,13 +120,26 @@ impl Socket {
         self.outgoing.borrow().clone()
     }
 
-    /// The bytes that wait for the network. Within a machine, all are in the peer's buffer.
-    pub(super) fn unsent_bytes(&self) -> u64 {
-        if self.partner.borrow().strong_count() > 0 {
-            0
-        } else {
-            self.outgoing().len()
+    pub(super) fn unread_bytes(&self) -> u64 {
+        self.tcp()
+            .map_or(self.incoming.len(), |tcp| tcp.endpoint().unread_bytes())
+    }
+
+    /// The written bytes that the peer has not acknowledged or, for a Unix socket, not read.
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.tcp()
+            .map_or(self.outgoing().len(), |tcp| tcp.endpoint().unacked_bytes())
+    }
+
+    pub(super) fn take_error(&self) -> Option<Errno> {
+        match self.tcp() {
+            Some(tcp) => tcp.query(|endpoint| endpoint.take_error()),
+            None => self.incoming.error.take(),
         }
+    }
+
+    pub(super) fn is_tcp(&self) -> bool {
+        self.family == AF_INET && self.kind == SOCK_STREAM
     }
 
     pub(super) fn is_listening(&self) -> bool {
@@ -156,13 +152,7 @@ impl Socket {
         matches!(self.state.get(), State::Listening { backlog } if queued < backlog)
     }
 
-    pub(super) fn set_connected(&self) {
-        self.state.set(State::Connected);
-        let outgoing = self.outgoing();
-        outgoing.notify(&outgoing.drains);
-    }
-
-    /// Connects two sockets of one machine.
+    /// Connects two Unix sockets.
     fn join(self: &Rc<Self>, other: &Rc<Socket>) {
         assert!(
             (self.family, self.kind) == (other.family, other.kind),
@@ -172,68 +162,20 @@ impl Socket {
             let before = from.outgoing.replace(to.incoming.clone());
             to.incoming.drains.inherit(&before.drains);
             from.peer.replace(Some(to.local.borrow().clone()));
-            from.partner.replace(Rc::downgrade(to));
             from.peer_owner.set(to.owner.get());
-            from.set_connected();
-        }
-    }
-
-    /// Ends the connection with an error.
-    pub(super) fn set_broken(&self, errno: Errno) {
-        self.end_time_wait_of_peer();
-        self.state.set(State::Broken);
-        self.incoming.close_with_error(errno);
-        self.outgoing().close_read();
-    }
-
-    /// Ends a TCP connection that the peer has reset. If only the peer had ended its stream, the error
-    /// is a broken pipe (`tcp_reset`).
-    pub(super) fn receive_reset(&self) {
-        if self.incoming.is_write_closed.get() && !self.has_finished() {
-            self.set_broken(Errno::EPIPE);
-        } else {
-            self.set_broken(Errno::ECONNRESET);
-        }
-    }
-
-    /// True if a TCP socket is shut down in both directions, so that new data resets its connection
-    /// (`tcp_rcv_state_process`).
-    pub(super) fn resets_on_data(&self) -> bool {
-        self.is_read_shut.get() && self.outgoing().is_write_closed.get()
-    }
-
-    /// True if both sides of a TCP connection have ended their streams.
-    fn has_finished(&self) -> bool {
-        self.family == AF_INET
-            && self.incoming.is_write_closed.get()
-            && self.outgoing().is_write_closed.get()
-    }
-
-    /// Resets the connection.
-    fn abort(&self) {
-        if self.state.replace(State::Broken) != State::Connected {
-            return;
-        }
-        if !self.has_finished() {
-            self.end_time_wait_of_peer();
-        }
-        let outgoing = self.outgoing();
-        match self
-            .partner
-            .take()
-            .upgrade()
-            .filter(|_| self.family == AF_INET)
-        {
-            Some(_) if self.has_finished() => {}
-            Some(partner) => partner.receive_reset(),
-            None => outgoing.set_error(Errno::ECONNRESET),
+            from.state.set(State::Connected);
+            to.incoming.notify(&to.incoming.drains);
         }
     }
 
     /// Stops listening, and resets the connections that have not been accepted.
     fn stop_listening(&self) {
-        self.listener.take();
-        self.pending.take().iter().for_each(|socket| socket.abort());
+        for socket in self.pending.take() {
+            match socket.tcp() {
+                Some(tcp) => tcp.close(&socket, true),
+                None => socket.outgoing().set_error(Errno::ECONNRESET),
+            }
+        }
     }
 
     /// Creates the socket for a new connection to this listener, and queues it for `accept`.
@@ -259,16 +201,18 @@ impl Socket {
     pub(super) fn readiness(&self) -> Readiness {
         let incoming = &self.incoming;
         let outgoing = self.outgoing();
+        if let Some(tcp) = &*self.tcp.borrow() {
+            let events = tcp.endpoint().events();
+            return Readiness::new(&events, incoming.arrivals.count(), outgoing.drains.count());
+        }
         let state = self.state.get();
         let has_ended = incoming.is_write_closed.get() || self.is_read_shut.get();
         let is_peer_gone = self.family == AF_UNIX && outgoing.is_read_closed.get();
-        let cannot_send = outgoing.is_write_closed.get()
-            || self.is_write_shut.get()
-            || is_peer_gone
-            || state == State::Broken;
+        let cannot_send =
+            outgoing.is_write_closed.get() || self.is_write_shut.get() || is_peer_gone;
         // A stream socket reports a hang-up before it has connected (`tcp_poll`).
         let is_unconnected = state == State::Idle && self.kind != SOCK_DGRAM;
-        let can_send = !matches!(state, State::Connecting | State::Listening { .. });
+        let can_send = !self.is_listening();
         let events = [
             (
                 EPOLLIN,
@@ -284,68 +228,22 @@ impl Socket {
         ];
         Readiness::new(&events, incoming.arrivals.count(), outgoing.drains.count())
     }
-
-    /// True if closing the socket resets its connection, as unread data or a linger time of zero
-    /// does (`tcp_close`).
-    pub(super) fn resets_on_close(&self) -> bool {
-        let linger = self
-            .options
-            .borrow()
-            .get(&(SOL_SOCKET, SO_LINGER))
-            .and_then(|it| abi::decode::<Linger>(it));
-        let is_abortive = linger.is_some_and(|linger| linger.enabled != 0 && linger.seconds == 0);
-        !self.incoming.is_empty() || is_abortive && self.family == AF_INET
-    }
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
         let outgoing = self.outgoing();
-        if self.kind != SOCK_DGRAM {
-            if self.resets_on_close() {
-                self.abort();
+        if let Some(tcp) = self.tcp() {
+            tcp.close(self, self.linger_ns() == Some(0));
+        } else if self.kind != SOCK_DGRAM {
+            if !self.incoming.is_empty() {
+                outgoing.set_error(Errno::ECONNRESET);
             }
-            self.enter_time_wait();
             outgoing.close_write();
         }
         self.incoming.close_read();
         self.incoming.clear();
         self.stop_listening();
-    }
-}
-
-impl Kernel {
-    /// Delivers a connection request within the machine. Returns false if the listener drops it,
-    /// because its queue is full.
-    fn request_connection(&self, socket: &Rc<Socket>, from: SocketAddr, to: SocketAddr) -> bool {
-        let mut listeners = self.bound_to(&Endpoint::Inet(SOCK_STREAM, to));
-        listeners.retain(|other| other.is_listening());
-        match choose_receiver(listeners, from) {
-            Some(listener) if !listener.can_admit() => return false,
-            Some(listener) => socket.join(&listener.admit(self, Address::Inet(to))),
-            None => socket.set_broken(Errno::ECONNREFUSED),
-        }
-        true
-    }
-
-    async fn retry_connection(
-        self: Rc<Self>,
-        socket: Weak<Socket>,
-        from: SocketAddr,
-        to: SocketAddr,
-    ) {
-        for attempt in 1..=SYN_ATTEMPTS_MAX {
-            let _pending = self.pending_timers.clone();
-            self.sleep_ns(SYN_RETRY_NS << (attempt - 1)).await;
-            let Some(socket) = socket.upgrade() else {
-                return;
-            };
-            if attempt == SYN_ATTEMPTS_MAX {
-                socket.set_broken(Errno::ETIMEDOUT);
-            } else if self.request_connection(&socket, from, to) {
-                return;
-            }
-        }
     }
 }
 
@@ -566,12 +464,12 @@ impl Task {
         let socket = self.socket(fd)?;
         match socket.state.get() {
             _ if socket.kind == SOCK_DGRAM => return fail(Errno::EOPNOTSUPP),
-            State::Idle if socket.family == AF_INET => self.kernel.listen_on_network(&socket)?,
+            State::Idle if socket.family == AF_INET => self.kernel.claim_listening_port(&socket)?,
             State::Idle if *socket.local.borrow() == Address::Unix(Vec::new()) => {
                 return fail(Errno::EINVAL);
             }
             State::Idle | State::Listening { .. } => {}
-            State::Connecting | State::Connected | State::Broken => return fail(Errno::EINVAL),
+            State::Connected => return fail(Errno::EINVAL),
         }
         self.kernel.machine.activity.borrow_mut().has_listened = true;
         // The limit is `somaxconn`, and the queue holds one more (`sk_acceptq_is_full`).
@@ -658,7 +556,9 @@ impl Task {
             (_, address) if socket.kind == SOCK_DGRAM => {
                 return self.connect_datagram(socket, address);
             }
-            (State::Connecting, _) if file.has_flag(O_NONBLOCK) => return fail(Errno::EALREADY),
+            _ if socket.tcp_state() == TcpState::SynSent && file.has_flag(O_NONBLOCK) => {
+                return fail(Errno::EALREADY);
+            }
             _ if socket.is_outcome_due.get() => {}
             (State::Idle, None | Some(Address::Netlink(_))) => return fail(Errno::EAFNOSUPPORT),
             (State::Idle, Some(Address::Unix(name))) => {
@@ -667,7 +567,7 @@ impl Task {
                     .await;
             }
             (State::Idle, Some(Address::Inet(to))) => {
-                self.connect_stream(socket, to)?;
+                self.connect_tcp(socket, to)?;
                 socket.is_outcome_due.set(true);
                 if file.has_flag(O_NONBLOCK) {
                     return fail(Errno::EINPROGRESS);
@@ -678,12 +578,8 @@ impl Task {
         let attempt = || {
             socket
                 .is_outcome_due
-                .set(socket.state.get() == State::Connecting);
-            match socket.state.get() {
-                State::Connecting => fail(Errno::EAGAIN),
-                State::Broken => Err(reset_after_failure(socket)),
-                _ => Ok(0),
-            }
+                .set(socket.tcp_state() == TcpState::SynSent);
+            socket.take_connect_result()
         };
         match self.wait_on_socket(&file, SO_SNDTIMEO, attempt).await {
             // The attempt continues after `SO_SNDTIMEO` has passed (`socket(7)`).
@@ -702,32 +598,6 @@ impl Task {
         }
         socket.join(&listener.admit(&self.kernel, listener.local.borrow().clone()));
         Ok(0)
-    }
-
-    fn connect_stream(&self, socket: &Rc<Socket>, mut to: SocketAddr) -> Result<()> {
-        let kernel = &self.kernel;
-        if to.ip().is_unspecified() {
-            to.set_ip(Ipv4Addr::LOCALHOST.into());
-        }
-        kernel.reset_source_address(socket);
-        let from = kernel.source_address(socket, to.ip())?;
-        socket.local.replace(Address::Inet(from));
-        if !kernel.is_local(to.ip())
-            && let SocketAddr::V4(to) = to
-        {
-            kernel.connect_over_network(socket, from.port(), to);
-            return Ok(());
-        }
-        socket.state.set(State::Connecting);
-        if !kernel.request_connection(socket, from, to) {
-            let retries = kernel
-                .clone()
-                .retry_connection(Rc::downgrade(socket), from, to);
-            kernel.executor.spawn_background(retries);
-        } else if socket.state.get() == State::Broken {
-            self.note_connection_failure();
-        }
-        Ok(())
     }
 
     fn connect_datagram(&self, socket: &Rc<Socket>, peer: Option<Address>) -> Result {
@@ -772,21 +642,18 @@ impl Task {
                     .is_write_shut
                     .update(|is_shut| is_shut || how != SHUT_RD);
             }
-            State::Idle | State::Broken => return fail(Errno::ENOTCONN),
-            _ if socket.has_finished() => return fail(Errno::ENOTCONN),
-            State::Connecting | State::Connected => {
-                match socket.family {
-                    _ if how == SHUT_WR => {}
-                    AF_UNIX => socket.incoming.close_write(),
-                    // A TCP socket continues to receive data after its read side is shut down.
-                    _ => socket.is_read_shut.set(true),
+            State::Idle => return fail(Errno::ENOTCONN),
+            State::Connected => match socket.tcp() {
+                Some(tcp) => tcp.update(|endpoint, now_ns| endpoint.shut_down(how, now_ns))?,
+                None => {
+                    if how != SHUT_WR {
+                        socket.incoming.close_write();
+                    }
+                    if how != SHUT_RD {
+                        socket.outgoing().close_write();
+                    }
                 }
-                if how != SHUT_RD {
-                    let is_first = !socket.incoming.is_write_closed.get();
-                    socket.has_ended_first.update(|was| was || is_first);
-                    socket.outgoing().close_write();
-                }
-            }
+            },
         }
         socket.incoming.notify(&socket.incoming.arrivals);
         // On an unconnected UDP socket, `shutdown` takes effect but still returns an error
@@ -808,20 +675,7 @@ impl Task {
             .peer
             .borrow()
             .clone()
-            .filter(|_| socket.state.get() == State::Connected && !socket.has_finished());
+            .filter(|_| !matches!(socket.tcp_state(), TcpState::SynSent | TcpState::Close));
         self.write_sized(at, len_at, &socket.encode(&peer.ok_or(Errno::ENOTCONN)?))
     }
-}
-
-/// Returns the reason for which connecting has failed, and lets the socket connect again.
-fn reset_after_failure(socket: &Socket) -> Failure {
-    socket.state.set(State::Idle);
-    socket.incoming.is_write_closed.set(false);
-    socket.outgoing().is_read_closed.set(false);
-    socket
-        .incoming
-        .error
-        .take()
-        .unwrap_or(Errno::ECONNABORTED)
-        .into()
 }

@@ -18,18 +18,6 @@ const SIOCATMARK: u64 = 0x8905;
 /// The size of the name of a congestion control algorithm.
 const ALGORITHM_BYTES: usize = 16;
 
-/// The states of `netinet/tcp.h` that a process can observe. Linux uses them for UDP too.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum TcpState {
-    Established = 1,
-    SynSent = 2,
-    FinWait2 = 5,
-    TimeWait = 6,
-    Close = 7,
-    CloseWait = 8,
-    Listen = 10,
-}
-
 /// True for the options that are either on or off, and initially off.
 fn is_flag(level: i32, name: i32) -> bool {
     match (level, name) {
@@ -89,29 +77,21 @@ impl Socket {
         set.or_else(|| Some(u128::from(default).to_le_bytes()[..size].to_vec()))
     }
 
-    pub(super) fn tcp_state(&self) -> TcpState {
-        let ends = [&self.incoming, &self.outgoing()].map(|pipe| pipe.is_write_closed.get());
-        match (self.state.get(), ends) {
-            (State::Listening { .. }, _) => TcpState::Listen,
-            (State::Connecting, _) => TcpState::SynSent,
-            (State::Connected, [false, false]) => TcpState::Established,
-            (State::Connected, [false, true]) => TcpState::FinWait2,
-            (State::Connected, [true, false]) => TcpState::CloseWait,
-            (State::Connected | State::Idle | State::Broken, _) => TcpState::Close,
-        }
-    }
-
-    /// Returns a `tcp_info` with the state, the segment sizes and the queue of a listener. The
-    /// statistics are zero.
+    /// Returns a `tcp_info` with the state, the segment sizes, and the unacknowledged segments or
+    /// the queue of a listener. The other statistics are zero.
     fn tcp_info(&self) -> Vec<u8> {
         let backlog = match self.state.get() {
             State::Listening { backlog } => backlog as u32 - 1,
             _ => 0,
         };
-        let (mss, queued) = (
-            self.option(IPPROTO_TCP, TCP_MAXSEG) as u32,
-            self.pending.borrow().len() as u32,
-        );
+        let mss = self.option(IPPROTO_TCP, TCP_MAXSEG) as u32;
+        let queued = match self.tcp() {
+            Some(tcp) if !tcp.endpoint().has_ended() => {
+                let in_flight = self.queued_bytes() - tcp.endpoint().unsent_bytes();
+                (in_flight as u32).div_ceil(mss.max(1))
+            }
+            _ => self.pending.borrow().len() as u32,
+        };
         abi::encode(TcpInfo {
             state: self.tcp_state() as u8,
             send_mss: mss,
@@ -230,7 +210,9 @@ impl Task {
             value = (pipe.capacity() as u32).to_le_bytes().to_vec();
         }
         socket.options.borrow_mut().insert((level, name), value);
-        socket.incoming.waiters.notify_all();
+        if let Some(tcp) = socket.tcp() {
+            tcp.update(|endpoint, now_ns| endpoint.configure(socket.tcp_settings(), now_ns));
+        }
         Ok(0)
     }
 
@@ -245,9 +227,7 @@ impl Task {
         let socket = self.socket(fd)?;
         let number = |value: i32| value.to_le_bytes().to_vec();
         let mut value = match (level, name) {
-            (SOL_SOCKET, SO_ERROR) => {
-                number(socket.incoming.error.take().map_or(0, |errno| errno as i32))
-            }
+            (SOL_SOCKET, SO_ERROR) => number(socket.take_error().map_or(0, |errno| errno as i32)),
             (SOL_SOCKET, SO_TYPE) => number(socket.kind),
             (IPPROTO_IPV6, _) if !socket.is_ipv6.get() => return fail(Errno::EOPNOTSUPP),
             (SOL_SOCKET, SO_DOMAIN) if socket.is_ipv6.get() => number(AF_INET6),
@@ -296,9 +276,13 @@ impl Task {
                     next.transpose()?.map_or(0, |(data, _)| data.len() as u32),
                 );
             }
-            FIONREAD => return self.write(at, socket.incoming.len() as u32),
+            FIONREAD => return self.write(at, socket.unread_bytes() as u32),
             SIOCATMARK => return self.write::<u32>(at, 0),
-            TIOCOUTQ | SIOCOUTQNSD => return self.write(at, socket.outgoing().len() as u32),
+            TIOCOUTQ => return self.write(at, socket.queued_bytes() as u32),
+            SIOCOUTQNSD => {
+                let unsent = socket.tcp().map(|tcp| tcp.endpoint().unsent_bytes());
+                return self.write(at, unsent.unwrap_or(socket.queued_bytes()) as u32);
+            }
             SIOCGIFCONF => {
                 let mut list = Vec::new();
                 for Interface { name, ip, .. } in interfaces {

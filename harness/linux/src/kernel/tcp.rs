@@ -1,39 +1,24 @@
-//! TCP between machines. A background task moves the data of each connection between the buffers of
-//! its socket and the simulated network, even while the processes are paused.
-//!
-//! The network holds data during a partition, so nothing is really sent twice. A *probe* stands for
-//! a retransmission, a window update or a keepalive probe, and finds out whether the peer still has
-//! the connection. `ci/harness/tcp-model.sh` compares the results with Linux.
+//! The calls of TCP sockets. `crate::tcp` has the protocol, `tcp_table` the endpoints of a machine,
+//! and `network` the segments in flight.
 
+use super::abi::{self, Linger};
+use super::descriptors::Buffers;
 use super::diagnostics::ConnectionHistory;
-use super::hooks::Direction;
-use super::messages::Envelope;
-use super::pipe::Pipe;
-use super::ports::choose_receiver;
-use super::socket::{Address, Endpoint, Socket, State};
+use super::socket::{Address, Socket, State};
+use super::task::{Task, Wait};
+use super::tcp_table::ControlBlock;
 use super::{Kernel, Result, fail};
-use gamekeeper_io::Mono;
+use crate::tcp::{Endpoint, Keepalive, Settings, TcpState};
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
-use gamekeeper_runtime::{Accepted, Listener, Runtime, Timer};
-use gamekeeper_world::{SimRead, SimTimer, SimWrite};
+use gamekeeper_reports::rundir::TraceKind;
 use libc::*;
 use nix::errno::Errno;
-use std::cell::{RefCell, RefMut};
-use std::future::poll_fn;
-use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
-use std::pin::{Pin, pin};
-use std::rc::{Rc, Weak};
-use std::task::{Context, Poll, Waker};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use std::cell::RefMut;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
 
-/// The maximum number of bytes that are moved in one step.
-const CHUNK_BYTES: usize = 16 << 10;
-/// How long unacknowledged data is resent with the default value of `tcp_retries2`.
-const RETRANSMISSION_MS: u64 = 924_600;
-/// The time between probes for unacknowledged data. Linux backs off from 0.2 s to 120 s, but that
-/// would extend a fault far into the recovery phase.
-const PROBE_INTERVAL_NS: u64 = 500 * NS_PER_MS;
+/// The size to which a send buffer grows unless `SO_SNDBUF` is set (`tcp_wmem`).
+const SEND_BUFFER_BYTES: u64 = 4 << 20;
 
 impl Kernel {
     pub(super) fn connections(&self) -> RefMut<'_, ConnectionHistory> {
@@ -56,8 +41,8 @@ impl Kernel {
         }
     }
 
-    /// Makes a socket that starts to listen receive connections from other machines.
-    pub(super) fn listen_on_network(self: &Rc<Self>, socket: &Rc<Socket>) -> Result<()> {
+    /// Binds a socket that starts to listen, and checks that it can share its port.
+    pub(super) fn claim_listening_port(&self, socket: &Rc<Socket>) -> Result<()> {
         let bound = self.ensure_bound(socket)?;
         let endpoints = socket.endpoints(bound);
         let mut others = Vec::from_iter(endpoints.iter().flat_map(|it| self.bound_to(it)));
@@ -66,434 +51,182 @@ impl Kernel {
         if others.iter().any(|other| !shares(socket) || !shares(other)) {
             return fail(Errno::EADDRINUSE);
         }
-        if bound.ip().is_loopback() || socket.is_ipv6_only() {
-            return Ok(());
-        }
-        let address = self.source_address(socket, self.machine.ip.into())?;
-        let endpoint = Endpoint::Inet(SOCK_STREAM, address);
-        let listening =
-            pin!(self.runtime.listen(address)).poll(&mut Context::from_waker(Waker::noop()));
-        let listener = match listening {
-            Poll::Ready(Ok(listener)) => Some(Rc::new(RefCell::new(listener))),
-            _ => others
-                .iter()
-                .find_map(|other| other.listener.borrow().clone()),
-        };
-        socket
-            .listener
-            .replace(Some(listener.ok_or(Errno::EADDRINUSE)?));
-        let kernel = self.clone();
-        let socket = Rc::downgrade(socket);
-        self.executor.spawn_background(poll_fn(move |cx| {
-            let accepting = socket
-                .upgrade()
-                .and_then(|socket| kernel.accept_from_network(&socket, address, cx));
-            if accepting.is_some() {
-                return Poll::Pending;
-            }
-            // The network wakes only one task per listener, so wake the other sockets on this port
-            // to let one of them continue accepting.
-            for other in kernel.bound_to(&endpoint) {
-                other.incoming.waiters.notify_all();
-            }
-            Poll::Ready(())
-        }));
         Ok(())
     }
+}
 
-    /// Moves new connections to the queues of the socket and of those that share its port. Returns
-    /// `None` if the socket no longer listens.
-    fn accept_from_network(
-        self: &Rc<Self>,
-        socket: &Rc<Socket>,
-        local: SocketAddr,
-        cx: &mut Context<'_>,
-    ) -> Option<()> {
-        let listener = socket.listener.borrow().clone()?;
-        let mut open = match socket.option(SOL_SOCKET, SO_REUSEPORT) {
-            0 => vec![socket.clone()],
-            _ => self.bound_to(&Endpoint::Inet(SOCK_STREAM, local)),
-        };
-        let mut listener = listener.borrow_mut();
-        loop {
-            open.retain(|socket| socket.can_admit());
-            listener.set_full(open.is_empty());
-            if !open.is_empty()
-                && let Poll::Ready(Ok(Accepted {
-                    read,
-                    write,
-                    addr: peer,
-                })) = pin!(listener.accept()).poll(cx)
-            {
-                let accepted =
-                    choose_receiver(open.clone(), peer)?.admit(self, Address::Inet(local));
-                accepted.peer.replace(Some(Address::Inet(peer)));
-                accepted.incoming.set_capacity(socket.incoming.capacity());
-                (accepted.outgoing()).set_capacity(socket.outgoing().capacity());
-                self.carry(&accepted, read, write);
+impl Socket {
+    pub(super) fn tcp(&self) -> Option<Rc<ControlBlock>> {
+        self.tcp.borrow().clone()
+    }
+
+    pub(super) fn tcp_state(&self) -> TcpState {
+        match (self.tcp(), self.state.get()) {
+            (Some(tcp), _) if !tcp.endpoint().has_ended() => tcp.endpoint().state(),
+            (None, State::Listening { .. }) => TcpState::Listen,
+            (None, State::Connected) => TcpState::Established,
+            _ => TcpState::Close,
+        }
+    }
+
+    pub(super) fn tcp_settings(&self) -> Settings {
+        let tcp = |name| self.option(IPPROTO_TCP, name);
+        let has_send_buffer = self.options.borrow().contains_key(&(SOL_SOCKET, SO_SNDBUF));
+        Settings {
+            send_buffer_bytes: if has_send_buffer {
+                self.option(SOL_SOCKET, SO_SNDBUF)
             } else {
-                break;
-            }
+                SEND_BUFFER_BYTES
+            },
+            receive_buffer_bytes: self.option(SOL_SOCKET, SO_RCVBUF),
+            keepalive: (self.option(SOL_SOCKET, SO_KEEPALIVE) != 0).then(|| Keepalive {
+                idle_ns: tcp(TCP_KEEPIDLE) * NS_PER_S,
+                interval_ns: tcp(TCP_KEEPINTVL) * NS_PER_S,
+                probes_max: tcp(TCP_KEEPCNT),
+            }),
+            user_timeout_ns: Some(tcp(TCP_USER_TIMEOUT) * NS_PER_MS).filter(|ns| *ns > 0),
         }
-        socket.incoming.waiters.listen(cx.waker());
-        Some(())
     }
 
-    pub(super) fn connect_over_network(
-        self: &Rc<Self>,
-        socket: &Rc<Socket>,
-        port: u16,
-        to: SocketAddrV4,
-    ) {
-        self.connections().has_used_network = true;
-        if self.machine.neighbour(*to.ip()).is_some() {
-            self.machine.activity.borrow_mut().has_addressed_neighbour = true;
-        }
-        assert!(
-            socket.state.get() == State::Idle,
-            "a socket has one connection"
-        );
-        assert!(
-            !self.is_local((*to.ip()).into()),
-            "local traffic bypasses the network"
-        );
-        socket.state.set(State::Connecting);
-        socket.peer.replace(Some(Address::Inet(to.into())));
-        let kernel = self.clone();
-        let socket = Rc::downgrade(socket);
-        self.executor.spawn_background(async move {
-            let _pending = kernel.pending_timers.clone();
-            let mut connecting = pin!(kernel.runtime.connect_from(port, to.into()));
-            // A closed socket does not repeat its request.
-            let while_open = poll_fn(|cx| match socket.upgrade() {
-                Some(_) => connecting.as_mut().poll(cx).map(Some),
-                None => Poll::Ready(None),
-            });
-            let Some(connected) = while_open.await else {
-                kernel.note_connection_failure();
-                return;
-            };
-            if connected.is_err() {
-                kernel.note_connection_failure();
-            }
-            let Some(socket) = socket.upgrade() else {
-                return;
-            };
-            match connected.map_err(|error| error.kind()) {
-                Ok((read, write)) => kernel.carry(&socket, read, write),
-                Err(ErrorKind::ConnectionRefused) => socket.set_broken(Errno::ECONNREFUSED),
-                Err(ErrorKind::TimedOut) => socket.set_broken(Errno::ETIMEDOUT),
-                Err(_) => socket.set_broken(Errno::ENETUNREACH),
-            }
-        });
+    /// The time of `SO_LINGER`, if that is enabled.
+    pub(super) fn linger_ns(&self) -> Option<u64> {
+        let linger: Linger = abi::decode(self.options.borrow().get(&(SOL_SOCKET, SO_LINGER))?)?;
+        (linger.enabled != 0).then(|| u64::from(linger.seconds as u32) * NS_PER_S)
     }
 
-    fn carry(self: &Rc<Self>, socket: &Rc<Socket>, read: SimRead, write: SimWrite) {
-        assert!(
-            (socket.family, socket.kind) == (libc::AF_INET, SOCK_STREAM),
-            "only TCP has connections between machines"
-        );
-        socket.set_connected();
-        self.connections().has_used_network = true;
-        let peer = match &*socket.peer.borrow() {
-            Some(Address::Inet(SocketAddr::V4(address))) => self.machine.neighbour(*address.ip()),
-            _ => None,
-        };
-        let inet = |address: Option<&Address>| match address {
-            Some(Address::Inet(address)) => *address,
-            _ => socket.unbound_address(),
-        };
-        let mut connection = Connection {
-            local: inet(Some(&socket.local.borrow())),
-            remote: inet(socket.peer.borrow().as_ref()),
-            peer: peer.map(|machine| (machine.ip, machine.starts())),
-            kernel: self.clone(),
-            socket: Rc::downgrade(socket),
-            incoming: socket.incoming.clone(),
-            outgoing: socket.outgoing(),
-            read,
-            write,
-            buffer: vec![0; CHUNK_BYTES],
-            has_peer_closed: false,
-            was_full: false,
-            alive_ns: self.monotonic_ns(),
-            failed_probes: 0,
-            probed_ns: 0,
-            has_sent_end: false,
-            retransmission: None,
-            timer: self.runtime.timer(),
-        };
-        self.executor
-            .spawn_background(poll_fn(move |cx| connection.poll(cx)));
+    /// Returns the result of `connect`, or `EAGAIN`. After a failure, the socket can connect again.
+    pub(super) fn take_connect_result(&self) -> Result {
+        match self.tcp_state() {
+            TcpState::SynSent => fail(Errno::EAGAIN),
+            TcpState::Close => {
+                let errno = self.take_error().unwrap_or(Errno::ECONNABORTED);
+                self.tcp.take().inspect(|tcp| tcp.close(self, false));
+                self.peer.take();
+                self.state.set(State::Idle);
+                fail(errno)
+            }
+            _ => Ok(0),
+        }
     }
 }
 
-/// One end of a connection between machines. Dropping it closes the connection.
-struct Connection {
-    local: SocketAddr,
-    remote: SocketAddr,
-    /// The other machine, and its start count when the connection was opened.
-    peer: Option<(Ipv4Addr, u64)>,
-    kernel: Rc<Kernel>,
-    socket: Weak<Socket>,
-    incoming: Rc<Pipe>,
-    outgoing: Rc<Pipe>,
-    read: SimRead,
-    write: SimWrite,
-    buffer: Vec<u8>,
-    has_peer_closed: bool,
-    /// Whether `incoming` had no free space at the last attempt to receive.
-    was_full: bool,
-    /// When the peer last sent data or responded to a probe.
-    alive_ns: u64,
-    /// The number of keepalive probes since then, and the time of the last one.
-    failed_probes: u64,
-    probed_ns: u64,
-    has_sent_end: bool,
-    retransmission: Option<Retransmission>,
-    timer: SimTimer,
-}
-
-/// The timer that runs while data or the end of the stream may be unacknowledged.
-#[derive(Clone, Copy)]
-struct Retransmission {
-    due_ns: u64,
-    /// The time of the first probe since the peer's last response.
-    unanswered_since_ns: Option<u64>,
-    /// When the window last admitted something.
-    sent_ns: u64,
-}
-
-type Step = std::result::Result<(), Errno>;
-
-impl Connection {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let sent = self.send(cx);
-        let Some(socket) = self.socket.upgrade() else {
-            return Poll::Ready(());
-        };
-        let received = self.receive(&socket, cx);
-        if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
-            self.kernel.note_connection_failure();
-            match errno {
-                Errno::ECONNRESET => socket.receive_reset(),
-                _ => socket.set_broken(errno),
+impl Task {
+    /// Begins a handshake.
+    pub(super) fn connect_tcp(&self, socket: &Rc<Socket>, mut to: SocketAddr) -> Result<()> {
+        let kernel = &self.kernel;
+        let machine = &kernel.machine;
+        if to.ip().is_unspecified() {
+            to.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        kernel.reset_source_address(socket);
+        let mut from = kernel.source_address(socket, to.ip())?;
+        socket.local.replace(Address::Inet(from));
+        let there = match to.ip() {
+            IpAddr::V4(ip) if !kernel.is_local(to.ip()) => {
+                kernel.connections().has_used_network = true;
+                from.set_ip(machine.ip.into());
+                machine.neighbour(ip)
             }
-            self.outgoing.clear();
-            self.write.reset();
-            return Poll::Ready(());
-        }
-        self.incoming.waiters.listen(cx.waker());
-        self.outgoing.waiters.listen(cx.waker());
-        Poll::Pending
-    }
-
-    /// True if the socket was closed abortively, so that it sends a reset instead of a FIN.
-    fn is_aborted(&self) -> bool {
-        self.outgoing.error.get().is_some()
-    }
-
-    /// True if both streams have ended.
-    fn has_finished(&self) -> bool {
-        self.has_sent_end && self.has_peer_closed
-    }
-
-    fn send(&mut self, cx: &mut Context<'_>) -> Step {
-        while self.send_chunk(cx)? {
-            self.kernel.machine.note_message_sent();
-            self.note_sent();
-        }
-        let is_at_end = self.outgoing.is_empty() && self.outgoing.is_write_closed.get();
-        if is_at_end && !self.has_sent_end && !self.is_aborted() {
-            self.has_sent_end = true;
-            let _ = Pin::new(&mut self.write).poll_shutdown(cx);
-            self.note_sent();
+            _ => Some(machine.clone()),
+        };
+        let Some(there) = there else {
+            self.note_connection_failure();
+            return fail(Errno::ENETUNREACH);
+        };
+        let flow = machine.shared.new_flow(machine.site(from), there.site(to));
+        machine.activity.borrow_mut().has_addressed_neighbour |= !flow.is_local();
+        machine.shared.trace_request(&flow, TraceKind::Dial, 0);
+        let tcp = ControlBlock::open(machine, flow, socket, None);
+        tcp.attach(socket);
+        tcp.flush(machine, machine.true_ns());
+        if tcp.endpoint().has_error() {
+            self.note_connection_failure();
         }
         Ok(())
     }
 
-    /// Moves data to the network. Returns false if there is none, or if the window is full.
-    fn send_chunk(&mut self, cx: &mut Context<'_>) -> std::result::Result<bool, Errno> {
-        if self.outgoing.is_empty() {
-            return Ok(false);
-        }
-        let (data, _) = (self.outgoing.peek_bytes(CHUNK_BYTES as u64)).unwrap_or_default();
-        let Poll::Ready(written) = Pin::new(&mut self.write).poll_write(cx, &data) else {
-            return Ok(false);
-        };
-        let written = written.map_err(|_| Errno::ECONNRESET)?;
-        self.outgoing.discard(written);
-        self.kernel.machine.announce_message(
-            Direction::Sent,
-            [self.local, self.remote],
-            &data[..written],
-        );
-        Ok(true)
-    }
-
-    fn receive(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
-        while !self.has_peer_closed {
-            let free = CHUNK_BYTES.min(self.incoming.free() as usize);
-            if self.was_full && free > 0 {
-                self.read.reopen_window();
-                if !socket.is_read_shut.get() {
-                    // The window update is not repeated if it is lost (`tcp_cleanup_rbuf`).
-                    self.write.probe();
-                }
+    /// Writes as much as fits, after skipping `done` bytes.
+    pub(super) fn send_tcp(&self, socket: &Socket, from: &Buffers, done: u64) -> Result {
+        // After a partial write, the error is left for the next call.
+        let tcp = socket
+            .tcp()
+            .filter(|it| done == 0 || !it.endpoint().has_error());
+        let tcp = tcp.ok_or(Errno::EPIPE)?;
+        match tcp.query(Endpoint::begin_write)? {
+            _ if from.len() == 0 => Ok(0),
+            0 => fail(Errno::EAGAIN),
+            free => {
+                let data = self.gather(from, done, free)?;
+                tcp.update(|endpoint, now_ns| endpoint.write(&data, now_ns));
+                Ok(data.len() as u64)
             }
-            self.was_full = free == 0;
-            let mut into = ReadBuf::new(&mut self.buffer[..free]);
-            match Pin::new(&mut self.read).poll_read(cx, &mut into) {
-                Poll::Ready(Err(_)) => return Err(Errno::ECONNRESET),
-                Poll::Pending => return Ok(()),
-                Poll::Ready(Ok(())) if free == 0 => break,
-                Poll::Ready(Ok(())) if into.filled().is_empty() => {
-                    self.has_peer_closed = true;
-                    if let Some((ip, start)) = self.peer {
-                        self.kernel
-                            .connections()
-                            .closed_by
-                            .entry(ip)
-                            .or_insert(start);
-                        self.kernel.note_end_of_stream(socket);
-                    }
-                    self.incoming.close_write();
-                }
-                Poll::Ready(Ok(())) if socket.resets_on_data() => return Err(Errno::ECONNRESET),
-                Poll::Ready(Ok(())) => {
-                    self.kernel.machine.announce_message(
-                        Direction::Received,
-                        [self.remote, self.local],
-                        into.filled(),
-                    );
-                    self.incoming
-                        .push(into.filled().to_vec(), Envelope::default());
-                }
-            }
-            self.note_response();
-        }
-        // A reset also arrives while the buffer is full, and after the end of the stream.
-        if self.write.poll_reset(cx).is_ready() {
-            Err(Errno::ECONNRESET)
-        } else {
-            Ok(())
         }
     }
 
-    /// Runs the retransmission timer or, while everything is acknowledged, the keepalive timer.
-    fn watch(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
+    /// Continues a read that has `count` bytes so far. Fails with `EAGAIN` if it has to wait.
+    pub(super) fn receive_tcp(
+        &self,
+        socket: &Socket,
+        into: &Buffers,
+        flags: i32,
+        count: &mut u64,
+    ) -> Result<()> {
+        let tcp = socket.tcp().ok_or(Errno::ENOTCONN)?;
+        let has = |flag: i32| flags & flag != 0;
+        if has(MSG_PEEK) {
+            *count = 0;
+        }
         loop {
-            let due_ns = self.retransmission.map(|it| it.due_ns);
-            let Some(due_ns) = due_ns.or_else(|| self.keepalive_due_ns(socket)) else {
+            // After a partial read, the error is left for the next call.
+            if *count > 0 && socket.unread_bytes() == 0 && tcp.endpoint().has_error() {
                 return Ok(());
-            };
-            if self.kernel.monotonic_ns() < due_ns {
-                self.timer.arm(Mono(due_ns));
-                if self.timer.poll_due(cx).is_pending() {
-                    return Ok(());
+            }
+            let data = tcp.query(|endpoint| endpoint.peek(into.len() - *count))?;
+            if data.is_empty() {
+                if tcp.endpoint().has_fin() || tcp.endpoint().has_ended() {
+                    self.kernel.note_end_of_stream(socket);
                 }
-            } else if let Some(retransmission) = self.retransmission {
-                self.retransmit(socket, retransmission)?;
-            } else {
-                self.keep_alive(socket)?;
+                return Ok(());
+            }
+            // The data stays in the buffer if it cannot be copied.
+            if !has(MSG_TRUNC) {
+                self.scatter(into, *count, &data)?;
+            }
+            *count += data.len() as u64;
+            let is_complete = *count == into.len() || !has(MSG_WAITALL);
+            if has(MSG_PEEK) {
+                let waits = !is_complete && !tcp.endpoint().is_read_shut();
+                return if waits { fail(Errno::EAGAIN) } else { Ok(()) };
+            }
+            tcp.update(|endpoint, _| endpoint.consume(data.len()));
+            if is_complete {
+                return Ok(());
             }
         }
     }
 
-    /// Starts the retransmission timer unless it is running, and probes the peer.
-    fn note_sent(&mut self) {
-        let now_ns = self.kernel.monotonic_ns();
-        let running = self.retransmission;
-        let mut timer = Retransmission {
-            due_ns: running.map_or(now_ns + PROBE_INTERVAL_NS, |it| it.due_ns),
-            unanswered_since_ns: running.and_then(|it| it.unanswered_since_ns),
-            sent_ns: now_ns,
-        };
-        self.probe_for_ack(&mut timer);
-        self.retransmission = Some(timer);
-    }
-
-    fn probe_for_ack(&mut self, timer: &mut Retransmission) {
-        if self.write.probe() {
-            timer.unanswered_since_ns = None;
-            self.note_response();
-        } else if timer.unanswered_since_ns.is_none() {
-            timer.unanswered_since_ns = Some(self.kernel.monotonic_ns());
+    /// Implements `close`, which waits for the acknowledgements of a socket with `SO_LINGER`.
+    pub(super) async fn sys_close_lingering(&self, fd: i32) -> Result {
+        let socket = self.socket(fd).ok();
+        self.sys_close(fd)?;
+        if let Some(socket) = socket.filter(|it| Rc::strong_count(it) == 1)
+            && let Some(tcp) = socket.tcp()
+        {
+            if tcp.endpoint().is_opening() {
+                // The program's own timeout for connecting has expired.
+                self.note_connection_failure();
+            } else if let Some(linger_ns @ 1..) = socket.linger_ns() {
+                tcp.close(&socket, false);
+                let attempt = || match socket.tcp_state() {
+                    TcpState::FinWait2 | TcpState::Close => Ok(()),
+                    _ => fail(Errno::EAGAIN),
+                };
+                // The call also succeeds after a timeout or a signal (`sk_stream_wait_close`).
+                let _ = self
+                    .wait(Wait::Io, self.kernel.deadline_in(linger_ns), attempt)
+                    .await;
+            }
         }
+        Ok(0)
     }
-
-    fn note_response(&mut self) {
-        self.alive_ns = self.kernel.monotonic_ns();
-        self.failed_probes = 0;
-    }
-
-    /// Handles the expiry of the retransmission timer (`tcp_write_timeout`, `tcp_probe_timer`).
-    fn retransmit(&mut self, socket: &Socket, mut timer: Retransmission) -> Step {
-        if timer.unanswered_since_ns.is_none() && !self.write.awaits_ack() {
-            self.retransmission = None;
-            return Ok(());
-        }
-        self.probe_for_ack(&mut timer);
-        let now_ns = self.kernel.monotonic_ns();
-        let user_ns = user_timeout_ns(socket);
-        let timeout_ns = user_ns.unwrap_or(RETRANSMISSION_MS * NS_PER_MS);
-        let has_expired = |since_ns: u64| now_ns >= since_ns + timeout_ns;
-        // Only `TCP_USER_TIMEOUT` limits the wait for a peer that responds with a closed window.
-        let is_stalled =
-            user_ns.is_some() && !self.outgoing.is_empty() && has_expired(timer.sent_ns);
-        if is_stalled || timer.unanswered_since_ns.is_some_and(has_expired) {
-            self.write.abandon();
-            return Err(Errno::ETIMEDOUT);
-        }
-        timer.due_ns = now_ns + PROBE_INTERVAL_NS;
-        self.retransmission = Some(timer);
-        Ok(())
-    }
-
-    fn keepalive_due_ns(&self, socket: &Socket) -> Option<u64> {
-        if socket.option(SOL_SOCKET, SO_KEEPALIVE) == 0 || self.has_finished() {
-            return None;
-        }
-        let tcp = |name| socket.option(IPPROTO_TCP, name).max(1);
-        Some(match self.failed_probes {
-            0 => self.alive_ns + tcp(TCP_KEEPIDLE) * NS_PER_S,
-            _ => self.probed_ns + tcp(TCP_KEEPINTVL) * NS_PER_S,
-        })
-    }
-
-    /// Handles the expiry of the keepalive timer (`tcp_keepalive_timer`).
-    fn keep_alive(&mut self, socket: &Socket) -> Step {
-        let now_ns = self.kernel.monotonic_ns();
-        let is_over = match user_timeout_ns(socket) {
-            Some(timeout_ns) => now_ns >= self.alive_ns + timeout_ns,
-            None => self.failed_probes >= socket.option(IPPROTO_TCP, TCP_KEEPCNT),
-        };
-        if is_over && self.failed_probes > 0 {
-            return Err(Errno::ETIMEDOUT);
-        }
-        self.probed_ns = now_ns;
-        if self.write.probe() {
-            self.note_response();
-        } else {
-            self.failed_probes += 1;
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Connection {
-    /// Leaves unsent data to the network, because Linux sends it even if the process has died. After
-    /// a power cut, the network ignores these calls.
-    fn drop(&mut self) {
-        if self.is_aborted() && !self.has_finished() {
-            return self.write.reset();
-        }
-        self.write.lift_window();
-        while self.send_chunk(&mut Context::from_waker(Waker::noop())) == Ok(true) {}
-    }
-}
-
-/// The value of `TCP_USER_TIMEOUT`, if it is set.
-fn user_timeout_ns(socket: &Socket) -> Option<u64> {
-    Some(socket.option(IPPROTO_TCP, TCP_USER_TIMEOUT) * NS_PER_MS).filter(|ns| *ns > 0)
 }

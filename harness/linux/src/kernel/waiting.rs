@@ -35,6 +35,7 @@ impl Kernel {
         self.executor.is_idle()
             && Rc::strong_count(&self.pending_timers) == 1
             && self.next_turn_ns(None).is_none()
+            && !self.machine.volatile.tcp.has_pending_timer()
     }
 
     /// Returns the id and the stack of every thread.

@@ -104,7 +104,8 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
         self.servers[usize::from(server) - 1]
     }
 
-    fn node(&self, node: Endpoint) -> HostId {
+    /// The host of a server or a client.
+    pub fn node(&self, node: Endpoint) -> HostId {
         match node {
             Endpoint::Server(server) => self.host(server),
             Endpoint::Client(number) => self.clients[number as usize],
@@ -115,7 +116,8 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
         self.world.disk(self.host(server))
     }
 
-    fn others(&self, server: u16) -> impl Iterator<Item = HostId> {
+    /// The hosts of the other servers and of the clients.
+    pub fn others(&self, server: u16) -> impl Iterator<Item = HostId> {
         let me = self.host(server);
         let all = self.servers.iter().chain(&self.clients).copied();
         all.filter(move |host| *host != me)

@@ -147,6 +147,7 @@ impl<'a> Engine<'a> {
             if has_booted || self.is_visit_due() || sleep.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());
             }
+            self.shared.run_network(cx.waker());
             while !self.shared.has_events() && self.budget.overrun.is_none() {
                 if !self
                     .machines

@@ -1,4 +1,4 @@
-//! Applies the faults of the nemesis to machines. Network and clock faults are passed to the
+//! Applies the faults of the nemesis to machines. Route and clock faults are passed to the
 //! simulated world (`harness/world`), as for any other system under test.
 
 use crate::run::crash_points::CrashPoints;
@@ -217,11 +217,15 @@ impl FaultInjector for Injector {
     }
 
     fn break_connections(&mut self, server: u16) {
-        self.world.break_connections(server);
+        let machine = self.servers.get(server);
+        for other in self.world.others(server) {
+            machine.shared().break_connections(machine.host, other);
+        }
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
-        self.world.half_open(end, other);
+        let shared = self.servers.machines[0].shared();
+        shared.make_half_open(self.world.node(end), self.world.node(other));
     }
 
     fn kill(&mut self, server: u16, mode: KillMode, random: u64) {

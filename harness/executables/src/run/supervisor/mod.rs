@@ -363,7 +363,6 @@ impl Supervisor {
                     self.schedule(due.index, 0, Timer::Restart);
                 }
                 Timer::Restart => {
-                    // The sockets hand their unsent data to the network while it still accepts it.
                     // An empty kernel stays, because it tells the injector that the server has exited.
                     if machine.kernel().is_some_and(|it| it.has_live_process()) {
                         machine.stop();

@@ -80,7 +80,7 @@ structures! {
         _retransmission: [u8; 15],
         send_mss: u32,
         receive_mss: u32,
-        /// The meaning of `tcpi_unacked` for a listener.
+        /// `tcpi_unacked`: the segments in flight, or the connections that wait for `accept`.
         queued: u32,
         /// The meaning of `tcpi_sacked` for a listener.
         backlog: u32,

@@ -4,7 +4,8 @@ use crate::kernel::Kernel;
 use crate::kernel::abi;
 use crate::kernel::ipv6::to_ipv6;
 use crate::kernel::socket::{Address, Socket, State};
-use crate::kernel::sockopt::TcpState;
+use crate::kernel::tcp_table::ControlBlock;
+use crate::tcp::TcpState;
 use libc::{AF_INET, AF_INET6, AF_UNIX, SOCK_DGRAM, SOCK_STREAM};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -42,19 +43,19 @@ impl Row {
                 _ => socket.unbound_address(),
             },
             state,
-            send_queue: socket.unsent_bytes(),
-            receive_queue: socket.incoming.len() + socket.pending.borrow().len() as u64,
+            send_queue: socket.queued_bytes(),
+            receive_queue: socket.unread_bytes() + socket.pending.borrow().len() as u64,
             user: socket.owner.get().user,
             inode: socket.incoming.number,
         })
     }
 
-    fn in_time_wait([local, peer]: [SocketAddr; 2]) -> Row {
+    fn without_socket(block: &ControlBlock) -> Row {
         Row {
-            local,
-            peer,
-            state: TcpState::TimeWait,
-            send_queue: 0,
+            local: block.flow.here.address,
+            peer: block.flow.there.address,
+            state: block.endpoint().state(),
+            send_queue: block.endpoint().unacked_bytes(),
             receive_queue: 0,
             user: 0,
             inode: 0,
@@ -107,13 +108,10 @@ impl Kernel {
         sockets.sort_by_key(|it| !it.is_listening());
         let mut rows = Vec::from_iter(sockets.iter().filter_map(|it| Row::of(it)));
         if kind == SOCK_STREAM {
-            let time_wait = self.machine.volatile.time_wait.borrow();
-            let closed = time_wait.addresses(self.machine.true_ns());
-            rows.extend(
-                closed
-                    .filter(|[local, _]| local.is_ipv6() == is_ipv6)
-                    .map(Row::in_time_wait),
-            );
+            let mut blocks = self.machine.volatile.tcp.all();
+            blocks.retain(|it| !it.has_socket() || it.endpoint().has_ended());
+            blocks.retain(|it| it.flow.here.address.is_ipv6() == is_ipv6);
+            rows.extend(blocks.iter().map(|it| Row::without_socket(it)));
         }
         let addresses = if is_ipv6 {
             "local_address                         remote_address                       "
