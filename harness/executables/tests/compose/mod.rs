@@ -57,7 +57,7 @@ impl Project {
         let source = format!("{}/tests/compose/{name}.c", env!("CARGO_MANIFEST_DIR"));
         let program = self.0.0.join(name);
         let compiled = Command::new("cc")
-            .args(["-w", &source, "-o"])
+            .args(["-w", "-pthread", &source, "-o"])
             .arg(&program)
             .status();
         assert!(compiled.unwrap().success());
@@ -306,6 +306,30 @@ fn paths_resolve_through_mounts_as_on_linux() {
     project.define(json!({"services": {"db": server}}));
     project.expect(RUN, 0, "valid");
     assert_eq!(project.output(), ["0 failures"]);
+}
+
+#[test]
+fn missing_bind_source_is_an_empty_directory() {
+    let Some(project) = Project::new("compose-missing-bind") else {
+        return;
+    };
+    project.0.write("conf/file", "");
+    let mut volumes = [
+        project.bind("conf/keys", "/keys"),
+        project.bind("conf", "/conf"),
+    ];
+    for mount in &mut volumes {
+        mount["read_only"] = json!(true);
+    }
+    let script = "cd /keys && test ! -w . && echo * /conf/*; sleep 1000";
+    project.define(json!({"services": {"db": service(script, json!({"volumes": volumes}))}}));
+    project.expect(RUN, 0, "the bind source conf/keys does not exist");
+    assert_eq!(project.output(), ["* /conf/file /conf/keys"]);
+    assert!(!project.0.0.join("conf/keys").exists());
+
+    volumes[0]["bind"]["create_host_path"] = json!(false);
+    project.define(json!({"services": {"db": service(script, json!({"volumes": volumes}))}}));
+    project.expect(RUN, 2, "create it, or remove its mount");
 }
 
 #[test]

@@ -93,7 +93,7 @@ pub(super) fn mount(
     }
     resolve_binds(&mut uses, services, system)?;
     merge_nested_binds(&mut uses, services);
-    add_nested_mounts(&mut uses);
+    add_nested_mounts(&mut uses, system.source());
     // The order of the volumes must not depend on paths, which differ between checkouts.
     while let Some(key) = uses.first().map(|it| it.key.clone()) {
         let group = Vec::from_iter(uses.extract_if(.., |it| it.key == key));
@@ -277,6 +277,12 @@ fn parse_target(text: &str) -> Result<PathBuf> {
 }
 
 impl Use {
+    /// True for a bind mount whose source Docker would have to create.
+    fn is_missing(&self, source: &Source) -> bool {
+        self.real_path()
+            .is_some_and(|it| source.metadata(&it).is_err())
+    }
+
     /// The real path that a bind mount shows.
     fn real_path(&self) -> Option<PathBuf> {
         match &self.key {
@@ -315,19 +321,14 @@ fn resolve_binds(uses: &mut [Use], services: &[Service], system: &mut SystemSpec
         let (Key::Bind(path), Contents::Host { may_create }) = (&it.key, &it.contents) else {
             continue;
         };
-        // Docker creates a missing directory. If nothing can fill it, its name is misspelled.
-        let can_fill = |other: &Use| {
-            let related = other
-                .real_path()
-                .filter(|other| path.starts_with(other) || other.starts_with(path));
-            related.is_some() && !other.is_read_only
-        };
-        check_bind(
-            path,
-            *may_create && uses.iter().any(can_fill),
-            system.source(),
-        )
-        .map_err(|problem| services[it.replica.service].blame(problem))?;
+        check_bind(path, *may_create, system.source())
+            .map_err(|problem| services[it.replica.service].blame(problem))?;
+        if it.is_missing(system.source()) {
+            system.notes.push(format!(
+                "the bind source {} does not exist, so it starts as an empty directory, as in Docker",
+                system.inputs.name_of(path)
+            ));
+        }
     }
     Ok(())
 }
@@ -387,12 +388,14 @@ fn merge_nested_binds(uses: &mut [Use], services: &[Service]) {
     }
 }
 
-/// Mounts each remaining writable volume also within the bind mounts that contain its path. A
-/// checker often mounts the parent of the servers' data directories.
-fn add_nested_mounts(uses: &mut Vec<Use>) {
+/// Mounts each remaining writable or missing volume also within the bind mounts that contain its
+/// path. A checker often mounts the parent of the servers' data directories.
+fn add_nested_mounts(uses: &mut Vec<Use>, source: &Source) {
     let declared = uses.clone();
+    let differs_from_host = |it: &&Use| !it.is_read_only || it.is_missing(source);
+    let nested = Vec::from_iter(declared.iter().filter(differs_from_host));
     for outer in &declared {
-        for inner in declared.iter().filter(|it| !it.is_read_only) {
+        for inner in &nested {
             let (Some(above), Key::Bind(root)) = (outer.real_path(), &inner.key) else {
                 continue;
             };
