@@ -1,17 +1,24 @@
-// Checks paths against the mounts in mounts.txt, as root. `ci/harness/mounts.sh` confirms every
-// expectation on Linux.
+// Checks paths against the mounts in mounts.txt, as root, and after `chroot`. `ci/harness/mounts.sh`
+// confirms every expectation on Linux.
 
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <link.h>
 #include <linux/magic.h>
 #include <mntent.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/inotify.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
+#include <sys/un.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 static int failures;
@@ -182,7 +189,131 @@ static void renames_through_another_mount(void) {
     WORKS(open("/proc/self/exe", O_RDONLY));
 }
 
-int main(void) {
+// The machine's root, which stays open after `chroot`.
+static int outside;
+
+static void in_child(void (*run)(void)) {
+    int status;
+    if (!fork()) {
+        run();
+        _exit(failures > 0);
+    }
+    HOLDS(wait(&status) > 0 && status == 0);
+}
+
+static int contains(const char *path, const char *part) {
+    FILE *file = fopen(path, "r");
+    HOLDS(file != NULL);
+    while (file && fgets(text, sizeof text, file))
+        if (strstr(text, part)) return 1;
+    return 0;
+}
+
+static void *change_root(void *path) {
+    WORKS(chroot(path));
+    return NULL;
+}
+
+static void root_confines_paths(void) {
+    pthread_t thread;
+    WORKS(chdir("/a/d"));
+    HOLDS(!pthread_create(&thread, NULL, change_root, "..") && !pthread_join(thread, NULL));
+    HOLDS(is_cwd("/d") && is_same("../../..", "/") && is_same("/nested/../../f", "/f"));
+    WORKS(symlink("/f", "/absolute"));
+    WORKS(symlink("../../f", "/relative"));
+    HOLDS(is_same("/absolute", "/f") && is_same("/relative", "/f"));
+    FAILS(ENOENT, open("/dev/null", O_RDONLY));
+    FAILS(ENOENT, open("/dev/ptmx", O_RDWR));
+    FAILS(ENOENT, open("/etc/hosts", O_RDONLY));
+    FAILS(ENOENT, open("/proc/self", O_RDONLY));
+    FAILS(EBUSY, rmdir("/"));
+
+    struct sockaddr_un address = {AF_UNIX, "/socket"};
+    WORKS(bind(socket(AF_UNIX, SOCK_DGRAM, 0), (void *)&address, sizeof address));
+    WORKS(connect(socket(AF_UNIX, SOCK_DGRAM, 0), (void *)&address, sizeof address));
+    WORKS(faccessat(outside, "a/socket", F_OK, 0));
+}
+
+static void outside_the_root(void) {
+    WORKS(chdir("/x/b"));
+    WORKS(chroot("/a"));
+    HOLDS(syscall(SYS_getcwd, text, sizeof text) > 0 && !strcmp(text, "(unreachable)/x/b"));
+    // Another mount of the same directory is not the root.
+    WORKS(access("../../conf", F_OK));
+    FAILS(ENOENT, faccessat(outside, "a/../conf", F_OK, 0));
+    FAILS(ENOENT, faccessat(outside, "/conf", F_OK, 0));
+
+    WORKS(chdir("../../proc/self"));
+    WORKS(dup2(create("/mapped"), 91));
+    HOLDS(mmap(NULL, 1, PROT_READ, MAP_PRIVATE, 91, 0) != MAP_FAILED && contains("maps", " /mapped\n"));
+    HOLDS(links_to("root", "/") && is_same("root", "/"));
+    HOLDS(links_to("fd/91", "/mapped") && links_to("exe", "/bin/mounts"));
+    HOLDS(contains("mounts", " /nested ") && !contains("mountinfo", "/scratch"));
+    WORKS(access("net/tcp", R_OK));
+
+    WORKS(chroot("."));
+    WORKS(faccessat(outside, "proc/self/../fd", F_OK, 0));
+    WORKS(fchdir(outside));
+    WORKS(chroot("."));
+    HOLDS(is_cwd("/") && links_to("/proc/self/fd/91", "/a/mapped"));
+}
+
+static void root_is_moved_and_removed(void) {
+    WORKS(mkdir("/sub/jail", 0755));
+    WORKS(chroot("/sub/jail"));
+    WORKS(chdir("/"));
+    WORKS(renameat(outside, "a/sub/jail", outside, "a/jail"));
+    HOLDS(is_cwd("/") && is_same("..", "/"));
+    WORKS(unlinkat(outside, "a/jail", AT_REMOVEDIR));
+    FAILS(ENOENT, create("/file"));
+    FAILS(ENOENT, syscall(SYS_getcwd, text, sizeof text));
+}
+
+static void root_needs_permission(void) {
+    WORKS(mkdir("/scratch/private", 0700));
+    WORKS(mkdir("/scratch/private/jail", 0755));
+    WORKS(seteuid(7));
+    FAILS(ENOTDIR, chroot("/bin/mounts"));
+    FAILS(EACCES, chroot("/scratch/private"));
+    FAILS(EPERM, chroot("/scratch"));
+    WORKS(seteuid(0));
+    WORKS(chroot("/scratch/private/jail"));
+    WORKS(seteuid(7));
+    WORKS(open("/..", O_RDONLY));
+}
+
+// Gives a shared object the same path in the new root.
+static int link_library(struct dl_phdr_info *object, size_t size, void *unused) {
+    if (object->dlpi_name[0] != '/') return 0;
+    char *path = strcpy(text, object->dlpi_name);
+    for (char *slash = path; (slash = strchr(slash + 1, '/')); *slash = '/') {
+        *slash = 0;
+        mkdir(path, 0755);
+    }
+    WORKS(linkat(outside, path + 1, AT_FDCWD, path, 0));
+    return 0;
+}
+
+static void execute_script(void) { WORKS(execl("/script", "script", NULL)); }
+
+static void root_is_inherited(void) {
+    WORKS(mkdir("/jail", 0755));
+    WORKS(link("/bin/mounts", "/jail/program"));
+    WORKS(chroot("/jail"));
+    int script = creat("/script", 0755);
+    WORKS(dprintf(script, "#!/program\n"));
+    WORKS(close(script));
+    // The ELF interpreter is still missing.
+    FAILS(ENOENT, execl("/program", "program", "/missing", NULL));
+    dl_iterate_phdr(link_library, NULL);
+    in_child(execute_script);
+}
+
+int main(int count, char **args) {
+    // As the interpreter of a script, it only looks for the script.
+    if (count > 1) return access(args[1], F_OK) != 0;
+    setbuf(stdout, NULL);
+    outside = open("/", O_RDONLY);
     WORKS(create("/a/f"));
     WORKS(mkdir("/a/d", 0755));
     parents();
@@ -191,6 +322,11 @@ int main(void) {
     across_mounts();
     read_only();
     descriptions();
+    in_child(root_confines_paths);
+    in_child(outside_the_root);
+    in_child(root_is_moved_and_removed);
+    in_child(root_needs_permission);
+    in_child(root_is_inherited);
     renames_through_another_mount();
     printf("%d failures\n", failures);
     return failures > 0;

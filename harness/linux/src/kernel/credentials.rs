@@ -437,15 +437,11 @@ impl Task {
         Ok(0)
     }
 
-    /// Entry points pass `/` to change the user, and servers such as HAProxy lock themselves into
-    /// an empty directory once their files are open. Neither needs paths below another root.
+    /// Changes the root of all threads. The working directory stays, even outside the new root.
     pub(super) fn sys_chroot(&self, at: At) -> Result {
-        let inode = self.locate(at, 0)?.inode;
-        inode.directory()?;
+        let root = self.directory_to_enter(at)?;
         require(self.credentials().has(Capability::SysChroot))?;
-        if inode.id != self.kernel.fs.root.inode.id {
-            self.process.state.borrow_mut().has_changed_root = true;
-        }
+        self.process.state.borrow_mut().root = root;
         Ok(0)
     }
 }

@@ -134,7 +134,13 @@ impl Debuggee {
             let regions = self.tracee().regions().ok()?;
             return Some(String::from_iter(regions.into_iter().map(describe)).into());
         }
-        let directory = self.process.state.borrow().directory.clone();
-        self.kernel.fs.peek(&directory, path)?.inode.read_whole()
+        let state = self.process.state.borrow();
+        let fs = &self.kernel.fs;
+        // The dynamic loader's paths start at the root that the process had when it loaded the file.
+        let peek = |root| fs.peek(root, &state.directory, path);
+        peek(&state.root)
+            .or_else(|| peek(&fs.root))?
+            .inode
+            .read_whole()
     }
 }

@@ -145,6 +145,7 @@ impl Kernel {
             job,
             group: leader,
             session: leader,
+            root: self.fs.root.clone(),
             directory,
             umask: 0o022,
             credentials: self.initial_credentials(),
@@ -156,7 +157,6 @@ impl Kernel {
             keeps_capabilities: false,
             timer_slack_ns: None,
             limits: Limits::initial(self.is_container()),
-            has_changed_root: false,
             actions: BTreeMap::new(),
             mappings: Vec::new(),
         };

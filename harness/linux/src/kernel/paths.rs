@@ -65,9 +65,15 @@ impl Task {
                 .kernel
                 .is_container()
                 .then(|| identity(&self.thread.credentials.borrow())),
+            root: Some(self.root()),
             now: self.kernel.now(),
             generator: Some(self),
         }
+    }
+
+    /// The root directory of the process.
+    pub(super) fn root(&self) -> Location {
+        self.process.state.borrow().root.clone()
     }
 
     fn start_of(&self, directory: i32) -> Result<Location> {
@@ -91,15 +97,12 @@ impl Task {
         let fs = &self.kernel.fs;
         // Only a relative path needs a valid descriptor (`path_init`).
         let start = match path {
-            [] | [b'/', ..] => &fs.root,
+            [] | [b'/', ..] => &self.root(),
             _ => &self.start_of(directory)?,
         };
-        let enters_root = self.call.get() == SYS_chdir as u64 && path == b"/";
-        if self.process.state.borrow().has_changed_root && !enters_root {
-            return unsupported("paths after `chroot` are not simulated");
-        }
         // Every Linux has pseudo-terminals, so a program that opens one relies on it.
         if matches!(path, b"/dev/ptmx" | b"/dev/pts/ptmx")
+            && *start == fs.root
             && [SYS_open, SYS_openat].contains(&(self.call.get() as i64))
         {
             return unsupported("pseudo-terminals are not simulated");
@@ -572,22 +575,31 @@ impl Task {
         Ok(0)
     }
 
-    pub(super) fn sys_chdir(&self, at: At) -> Result {
+    /// Finds a directory that the thread may search.
+    pub(super) fn directory_to_enter(&self, at: At) -> Result<Location> {
         let directory = self.locate(at, 0)?;
-        if !directory.inode.is_directory() {
-            return fail(Errno::ENOTDIR);
-        }
+        directory.inode.directory()?;
         self.context().check_permission(&directory.inode, X_OK)?;
+        Ok(directory)
+    }
+
+    pub(super) fn sys_chdir(&self, at: At) -> Result {
+        let directory = self.directory_to_enter(at)?;
         self.process.state.borrow_mut().directory = directory;
         Ok(0)
     }
 
     pub(super) fn sys_getcwd(&self, address: u64, capacity: u64) -> Result {
         let directory = self.start_of(AT_FDCWD)?;
-        if directory.is_removed() || !directory.is_connected() {
+        if directory.is_removed() {
             return fail(Errno::ENOENT);
         }
-        let mut path = directory.path();
+        let mut path = match directory.path_from(&self.root()) {
+            Some(path) => path,
+            // The C library turns this into `ENOENT` (`getcwd(3)`).
+            None if directory.is_connected() => [&b"(unreachable)"[..], &directory.path()].concat(),
+            None => return fail(Errno::ENOENT),
+        };
         path.push(0);
         if path.len() as u64 > capacity {
             return fail(Errno::ERANGE);

@@ -63,6 +63,7 @@ pub(super) struct Inherited {
     pub(super) job: JobId,
     pub(super) group: i32,
     pub(super) session: i32,
+    pub(super) root: Location,
     pub(super) directory: Location,
     pub(super) umask: u32,
     /// The credentials that a thread has set last, which are those that other processes see.
@@ -77,8 +78,6 @@ pub(super) struct Inherited {
     pub(super) keeps_capabilities: bool,
     pub(super) timer_slack_ns: Option<u64>,
     pub(super) limits: Limits,
-    /// Whether the process has called `chroot`, after which its paths are not simulated.
-    pub(super) has_changed_root: bool,
     /// The signal actions that the process has set.
     pub(super) actions: BTreeMap<i32, Action>,
     /// The shared memory mappings.

@@ -17,8 +17,17 @@ pub struct Location {
     link: Option<Rc<RefCell<Link>>>,
 }
 
+impl PartialEq for Location {
+    fn eq(&self, other: &Location) -> bool {
+        // Each lookup in `/proc` generates another inode with the same id.
+        self.has_same_mount(other)
+            && self.inode.id == other.inode.id
+            && self.link.as_ref().map(Rc::as_ptr) == other.link.as_ref().map(Rc::as_ptr)
+    }
+}
+
 impl Location {
-    pub(super) fn root_of(mount: Rc<Mount>) -> Location {
+    pub fn root_of(mount: Rc<Mount>) -> Location {
         Location {
             inode: mount.root.clone(),
             mount,
@@ -107,10 +116,22 @@ impl Location {
         !self.mount.is_bound || self.inode.is_within(&self.mount.root)
     }
 
-    /// The current absolute path, or the last one of a removed file.
+    /// The current path from the machine's root, or the last one of a removed file.
     pub fn path(&self) -> Vec<u8> {
         let steps = std::iter::successors(self.step_up(), |(parent, _)| parent.step_up());
         join_upwards(steps.map(|(_, name)| name))
+    }
+
+    /// Like [`Self::path`], but from the root of a process. `None` for a file outside that root.
+    pub fn path_from(&self, root: &Location) -> Option<Vec<u8>> {
+        let mut names = Vec::new();
+        let mut current = self.clone();
+        while current != *root {
+            let (parent, name) = current.step_up()?;
+            names.push(name);
+            current = parent;
+        }
+        Some(join_upwards(names.into_iter()))
     }
 
     /// Fails with `EROFS` in a read-only mount (`mnt_want_write`).

@@ -40,6 +40,8 @@ type Result<T, E = Errno> = std::result::Result<T, E>;
 pub struct Context<'a> {
     /// `None` for the simulator itself, and on a machine with only one user.
     pub caller: Option<Caller>,
+    /// Where absolute paths start and `..` stops. `None` stands for the machine's root.
+    pub root: Option<Location>,
     pub now: Time,
     /// `None` for the simulator itself, which sees no processes in `/proc`.
     pub generator: Option<&'a dyn Generator>,

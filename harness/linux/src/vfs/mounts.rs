@@ -40,11 +40,6 @@ impl Mount {
         Location::root_of(Rc::new(mount))
     }
 
-    /// The path of the mount point.
-    pub fn path(&self) -> Vec<u8> {
-        self.point.as_ref().map_or(b"/".to_vec(), Location::path)
-    }
-
     /// The path of the mounted directory within its volume.
     pub fn root_path(&self) -> Vec<u8> {
         let steps = std::iter::successors(self.root.own_entry(), |(it, _)| it.own_entry());

@@ -49,10 +49,14 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
+    fn root(&self) -> &Location {
+        self.context.root.as_ref().unwrap_or(&self.fs.root)
+    }
+
     fn resolve(&mut self, start: &Location, path: &[u8], last: Last) -> Result<Entry> {
         let mut parent = match path.first() {
             None => return Err(Errno::ENOENT),
-            Some(b'/') => self.fs.root.clone(),
+            Some(b'/') => self.root().clone(),
             Some(_) => start.clone(),
         };
         let (mut name, mut rest) = split_first(path);
@@ -121,6 +125,7 @@ impl Walk<'_> {
         }
         let found = match name {
             b"" | b"." => return Ok(Some(parent.clone())),
+            b".." if parent == self.root() => Some(parent.clone()),
             b".." => Some(
                 Some(parent.parent())
                     .filter(Location::is_connected)
@@ -191,10 +196,13 @@ impl FileSystem {
 
     /// Finds only what the machine has already looked up or created. A first lookup assigns an inode
     /// number, and so would change the run.
-    pub fn peek(&self, start: &Location, path: &[u8]) -> Option<Location> {
+    pub fn peek(&self, root: &Location, start: &Location, path: &[u8]) -> Option<Location> {
         let mut walk = Walk {
             fs: self,
-            context: &Context::default(),
+            context: &Context {
+                root: Some(root.clone()),
+                ..Context::default()
+            },
             is_peek: true,
             followed_links: 0,
         };

@@ -146,7 +146,8 @@ impl Generator for Task {
         Ok(Some(match node.item {
             Cwd => state.directory.clone(),
             Exe => state.program.clone(),
-            Root => self.kernel.fs.root.clone(),
+            Net => self.kernel.fs.find(b"/proc/net")?,
+            Root => state.root.clone(),
             item => unreachable!("{item:?} is not a magic link"),
         }))
     }
@@ -213,8 +214,7 @@ impl Task {
             Fd => (Kind::directory(), 0),
             OwnProcess => symlink(own_id.to_string()),
             OwnThread => symlink(format!("{own_id}/task/{}", self.thread.id.get())),
-            Net => symlink("/proc/net".into()),
-            Cwd | Descriptor | Exe | Root => (Kind::MagicLink, 0o777),
+            Cwd | Descriptor | Exe | Net | Root => (Kind::MagicLink, 0o777),
             BootId => (Kind::file(), 0o444),
             item if item.is_writable() => (Kind::Generated, 0o644),
             _ => (Kind::Generated, 0o444),
@@ -249,7 +249,10 @@ impl Task {
     /// The text of a [`Kind::MagicLink`] (`d_path`).
     pub(super) fn read_magic_link(&self, link: &Inode) -> Result<Vec<u8>, Errno> {
         if let Some(target) = self.follow(link)? {
-            return Ok(shown_path(&target));
+            let path = target
+                .path_from(&self.root())
+                .unwrap_or_else(|| target.path());
+            return Ok(mark_if_removed(path, &target));
         }
         let (fd, file) = self
             .linked_descriptor(link)?
@@ -265,9 +268,12 @@ impl Task {
     }
 }
 
-/// The path of a file as `/proc` shows it.
+/// The path of a file as `/proc` shows it to a process with the machine's root.
 pub(super) fn shown_path(file: &Location) -> Vec<u8> {
-    let mut path = file.path();
+    mark_if_removed(file.path(), file)
+}
+
+fn mark_if_removed(mut path: Vec<u8>, file: &Location) -> Vec<u8> {
     if file.is_removed() {
         path.extend(b" (deleted)");
     }

@@ -7,7 +7,7 @@ use crate::kernel::descriptors::Buffers;
 use crate::kernel::process::Process;
 use crate::kernel::task::Task;
 use crate::kernel::{CPUS, Kernel, Result, aio, fail};
-use crate::vfs::Mount;
+use crate::vfs::{Location, Mount};
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_tracee::Region;
 use nix::errno::Errno;
@@ -115,7 +115,9 @@ impl Task {
             },
             Item::Maps => {
                 let regions = process.tracee.borrow().regions().unwrap_or_default();
-                regions.iter().map(format_region).collect()
+                let root = self.root().path();
+                let root = String::from_utf8_lossy(&root);
+                regions.iter().map(|it| format_region(it, &root)).collect()
             }
             Item::Environ => return self.read_environment(process),
             Item::Auxv => return process.tracee.borrow().auxiliary_vector().to_vec(),
@@ -125,7 +127,7 @@ impl Task {
             Item::Wchan => "0".into(),
             Item::Io => IO_COUNTERS.map(|name| format!("{name}: 0\n")).concat(),
             Item::Mountinfo | Item::Mounts => {
-                format_mounts(&self.kernel.fs.listed_mounts(), node.item)
+                format_mounts(&self.kernel.fs.listed_mounts(), &state.root, node.item)
             }
             Item::Statm => format!("{pages} {pages} 0 0 0 {pages} 0\n"),
             Item::Stat => {
@@ -161,8 +163,8 @@ impl Task {
     }
 }
 
-/// Formats a line of `/proc/PID/maps`.
-fn format_region(region: &Region) -> String {
+/// Formats a line of `/proc/PID/maps` for a reader whose root has the path `root`.
+fn format_region(region: &Region, root: &str) -> String {
     let Region {
         addresses,
         access,
@@ -170,20 +172,25 @@ fn format_region(region: &Region) -> String {
         inode,
         path,
     } = region;
+    let path = path
+        .strip_prefix(root)
+        .filter(|rest| rest.starts_with('/'))
+        .unwrap_or(path);
     let start = addresses.start;
     let end = addresses.end;
     format!("{start:08x}-{end:08x} {access} {offset:08x} 00:00 {inode} {path}\n")
 }
 
-/// Formats `mounts` or `mountinfo`. The id of a mount is the number of its line.
-fn format_mounts(mounts: &[Rc<Mount>], item: Item) -> String {
+/// Formats `mounts` or `mountinfo`, without the mounts outside `process_root`. The id of a mount is
+/// its position in `mounts`.
+fn format_mounts(mounts: &[Rc<Mount>], process_root: &Location, item: Item) -> String {
     let format_line = |(id, mount): (usize, &Rc<Mount>)| {
         let volume = mount.root.volume();
         let FileSystemType { name, device, .. } = FileSystemType::of(volume);
-        let path = escape(&mount.path());
+        let path = escape(&Location::root_of(mount.clone()).path_from(process_root)?);
         let access = if mount.is_read_only { "ro" } else { "rw" };
         if item == Item::Mounts {
-            return format!("{device} {path} {name} {access} 0 0\n");
+            return Some(format!("{device} {path} {name} {access} 0 0\n"));
         }
         let is_parent = |it| {
             mount
@@ -196,9 +203,11 @@ fn format_mounts(mounts: &[Rc<Mount>], item: Item) -> String {
         let major = libc::major(volume.device_number());
         let minor = libc::minor(volume.device_number());
         let root = escape(&mount.root_path());
-        format!("{id} {parent} {major}:{minor} {root} {path} {access} - {name} {device} rw\n")
+        Some(format!(
+            "{id} {parent} {major}:{minor} {root} {path} {access} - {name} {device} rw\n"
+        ))
     };
-    (1..).zip(mounts).map(format_line).collect()
+    (1..).zip(mounts).filter_map(format_line).collect()
 }
 
 /// Escapes the separators of a mount table (`getmntent(3)`).
