@@ -28,6 +28,7 @@ expect() {
 copy = ["server.py", "server.js", "Server.class"]
 phases = { faults_ms = 6000, recovery_ms = 100 }
 [[server]]
+stops_after = ["connection-failure"]
 command = 'echo >>starts; sync; [ \$(wc -l <starts) = 2 ] || exec sleep 99; $3'
 [[server]]
 command = 'exec python3 -S server.py peer'
@@ -49,14 +50,15 @@ for server in "$python" "$java" 'node server.js'; do
     expect 1 'uncaught exception' "$server assertion"
     expect 1 'uncaught exception' "$server other"
     expect 0 'after a connection failure' "$server refused"
-    expect 0 'and was restarted' "$server handled"
+    expect 1 'without a request to stop' "$server handled"
 done
 expect 1 'uncaught exception' "$java thread"
 expect 1 'uncaught exception' "$python group"
 expect 1 'uncaught exception' "$python other; true"
 expect 1 'uncaught exception' "$python closed"
 expect 0 'after a connection failure' "$python stopped"
-expect 0 'after a connection failure' "$python timeout"
+expect 1 'uncaught exception' "$python timeout"
+expect 0 'after a connection failure' 'node server.js fetch'
 expect 1 'symptom    java.lang.AssertionError' "$java hook"
 expect 1 'symptom    AssertionError' 'node server.js rethrown'
 modes=(multiline thread unterminated)
@@ -67,6 +69,6 @@ fi
 for mode in "${modes[@]}"; do
     expect 1 'symptom    ValueError' "$python $mode"
 done
-expect 0 'and was restarted' "$python printed"
-expect 0 'and was restarted' "$python formatted"
+expect 1 'without a request to stop' "$python printed"
+expect 1 'without a request to stop' "$python formatted"
 exit $failed

@@ -127,9 +127,6 @@ class Log:
             self.record("ok", f, result)
         else:
             self.record("info", f, value_of(result), error="acknowledged, but the system may lose it")
-            # The recovery check needs to see that the system responds. An empty partial read commits nothing.
-            self.record("invoke", "read", None)
-            self.record("ok", "read", [])
 
     def record(self, type, f, value, **more):
         event = dict(process=threading.current_thread().name, type=type, f=f, value=value, **more)

@@ -49,7 +49,10 @@ for number in itertools.count():
         else:
             compare = {"key": encode(key), "target": "VALUE", "value": encode(old)}
             response = call("txn", {"compare": [compare], "success": [{"request_put": put}]})
-            record("ok" if response.get("succeeded") else "fail", operation)
+            if response.get("succeeded"):
+                record("ok", operation)
+            else:
+                record("fail", operation, refused=True)
     except (OSError, json.JSONDecodeError) as error:
         record("info", operation, error=str(error))
     time.sleep(0.2)

@@ -154,7 +154,7 @@ class Workload:
 def crash(*exception):
     """Reports an uncaught exception, and exits without closing the store.
 
-    The simulator fails the run unless this process has encountered an injected disk error.
+    The simulator fails the run unless this process has just encountered an injected disk error.
     """
     sys.__excepthook__(*exception)
     os._exit(1)

@@ -499,6 +499,18 @@ impl Part {
     }
 }
 
+/// Explains why a failure that the control run and all seeds share is `unknown`.
+fn advise_on_constant_failure(run: &SweepRun) -> String {
+    if !run.outcome.may_be_unsupported {
+        return ALWAYS_FAILS.into();
+    }
+    format!(
+        "a run without faults and all seeds fail alike before the system is up; if it starts \
+         natively, it may need a call that is not simulated: {}",
+        run.outcome.unimplemented.join("; ")
+    )
+}
+
 fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> Failure {
     runs.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     let mut seeds: Vec<u64> = runs.iter().map(SweepRun::number).collect();
@@ -520,7 +532,7 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
         signature: identity.to_string(),
         position: identity.symptom.position(),
         verdict: verdict.into(),
-        advice: is_unknown.then(|| ALWAYS_FAILS.into()),
+        advice: is_unknown.then(|| advise_on_constant_failure(first)),
         count: runs.len() as u64,
         seeds,
         is_trial: first.trial.is_some(),

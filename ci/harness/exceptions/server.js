@@ -3,6 +3,7 @@ const connect = () => require("net").connect(1, "10.0.0.2");
 const modes = {
   assertion: () => connect().on("error", () => require("assert").strictEqual(1, 2)),
   refused: connect,
+  fetch: () => fetch("http://10.0.0.2:8000"),
   other: () => Promise.reject(new TypeError("bad state")),
   rethrown: () => {
     process.on("uncaughtException", (error) => {

@@ -27,7 +27,7 @@ elif mode in ("closed", "stopped", "timeout"):
     link = socket.create_connection(("s2", 7000), 0.5 if mode == "timeout" else None)
     if mode == "closed":
         link.send(b"x")
-    print(link.recv(1)[0])
+    print(int(link.recv(1)))
 elif mode in ("handled", "printed", "formatted"):
     try:
         int("x")

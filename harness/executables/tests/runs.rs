@@ -14,6 +14,7 @@ mod common;
 mod compose;
 mod connections;
 mod costs;
+mod exits;
 mod explore;
 mod exports;
 mod fault_models;
@@ -162,7 +163,7 @@ fn each_kind_of_failure_has_its_verdict() {
             "invalid: server crashed",
             "before the first fault",
         ),
-        (server("sleep 3"), "invalid: server cannot start", "code 0"),
+        (server("sleep 3"), "invalid: server crashed", "code 0"),
         (
             server("sleep 2; sh -c 'kill -PIPE $$'; exit"),
             "invalid: server crashed",
@@ -233,8 +234,8 @@ fn each_kind_of_failure_has_its_verdict() {
         ),
         (
             client("unshare -U true"),
-            "unknown: not simulated",
-            "without `unshare`",
+            "invalid: client failed",
+            "unshare",
         ),
         (
             client("unshare -U true; echo lost; false"),
@@ -445,13 +446,17 @@ fn panic_during_the_faults_is_a_crash_unless_it_is_allowed_or_follows_a_disk_err
     for (failure, key, fault, expected) in [
         (GO, "", "break-connections", crashed),
         ("exit 101", "", "break-connections", crashed),
-        ("exit 2", "", "break-connections", "valid"),
-        (GO, "allow_panics = true", "break-connections", "valid"),
+        (
+            GO,
+            "stops_after = ['anything']",
+            "break-connections",
+            "valid",
+        ),
         (GO, "", "write-error", "valid"),
         ("kill -ABRT $$", "", "break-connections", crashed),
         (
             "kill -ABRT $$",
-            "allow_panics = true",
+            "stops_after = ['anything']",
             "break-connections",
             "valid",
         ),
@@ -481,7 +486,7 @@ fn panic_during_the_faults_is_a_crash_unless_it_is_allowed_or_follows_a_disk_err
         );
         assert_eq!(records.contains("after a panic"), expected == crashed);
         assert!(
-            expected == crashed || outcome.excused.len() == 1,
+            expected == crashed || !outcome.excused.is_empty(),
             "{outcome:?}"
         );
     }
@@ -497,7 +502,7 @@ fn nothing_excuses_a_memory_error() {
         "echo '==1==ERROR: AddressSanitizer: SEGV' > /tmp/log; exit 1",
     ] {
         let text = format!(
-            "[[server]]\nallow_panics = true\ncommand = '''[ -e file ] && exec sleep 1000; sleep 3; echo > file; {failure}'''"
+            "[[server]]\nstops_after = ['anything']\ncommand = '''[ -e file ] && exec sleep 1000; sleep 3; echo > file; {failure}'''"
         );
         let Some((system, _)) = system("memory", &text) else {
             return;
@@ -530,7 +535,11 @@ fn workload_that_keeps_trying_must_succeed_within_the_limit() {
             "",
             "invalid: recovery",
         ),
-        ("sleep 20; op invoke; op info", "", "valid"),
+        (
+            "sleep 20; op invoke; op info",
+            "",
+            "unknown: no read was answered",
+        ),
         (&format!("sleep 20; {SLOW}"), "", "invalid: recovery"),
         (
             &format!("sleep 20; {SLOW}"),
@@ -545,11 +554,8 @@ fn workload_that_keeps_trying_must_succeed_within_the_limit() {
         let Some((system, _)) = system("recovery", &text) else {
             return;
         };
-        assert_eq!(
-            run(&system, POWER_CUT).outcome.verdict.to_string(),
-            expected,
-            "{text}"
-        );
+        let verdict = run(&system, POWER_CUT).outcome.verdict.to_string();
+        assert!(verdict.starts_with(expected), "{text}\n{verdict}");
     }
 }
 
@@ -849,6 +855,8 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
         ),
         (format!("skip_faults = ['flood']\n{IDLE}"), "`flood`"),
         (format!("copy = ['missing']\n{IDLE}"), "missing"),
+        (format!("{IDLE}allow_panics = true"), "set `stops_after`"),
+        (format!("{IDLE}stops_after = ['kill']"), "`disk-error`"),
         (format!("{IDLE}leader = '('"), "regular expression"),
         (format!("settings.id = [1]\n{IDLE}"), "built-in placeholder"),
         (format!("settings.size = []\n{IDLE}"), "`size` must list"),

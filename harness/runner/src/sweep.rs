@@ -350,7 +350,7 @@ impl Control {
         outcome: &mut Outcome,
     ) -> bool {
         let (first, end) = options.seeds;
-        if end - first < 2 || !system.needs_control(&outcome.verdict) {
+        if end - first < 2 || !system.needs_control(outcome) {
             return false;
         }
         let failure = self.0.get_or_init(|| {
@@ -358,7 +358,9 @@ impl Control {
                 .run(&system.generate(first, 0), Keep::Outcome)
                 .outcome;
             outcome.add_cpu_time(&control);
-            control.identity()
+            control
+                .identity()
+                .filter(|_| system.needs_control(&control))
         });
         *failure == outcome.identity()
     }

@@ -137,7 +137,7 @@ pub trait System: Sync + Sized {
 
     /// True if this failure may be due to the simulator. A sweep then makes a control run with the
     /// intensity 0, and is `unknown` if that and all seeds fail alike.
-    fn needs_control(&self, _verdict: &Verdict) -> bool {
+    fn needs_control(&self, _outcome: &Outcome) -> bool {
         false
     }
 

@@ -279,6 +279,9 @@ pub struct Outcome {
     /// For each executable, the requests that failed because the simulator does not implement them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unimplemented: Vec<String>,
+    /// Whether the system has failed before it was up, on a machine that has made such a request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_unsupported: bool,
     /// The limits of the simulator that may have hidden a failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -20,7 +20,9 @@ use crate::spec::system::SystemSpec;
 use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
-use gamekeeper_reports::rundir::{Cluster, LISTINGS, MachineNames, RunDir, SystemFile, Verdict};
+use gamekeeper_reports::rundir::{
+    Cluster, LISTINGS, MachineNames, Outcome, RunDir, SystemFile, Verdict,
+};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, StallPlace, Target};
 use gamekeeper_runner::rundir::recorded_inputs;
@@ -587,8 +589,8 @@ impl System for Executables {
         self.observe(scenario, keep, Observation::default())
     }
 
-    fn needs_control(&self, verdict: &Verdict) -> bool {
-        is_plain_test_failure(verdict)
+    fn needs_control(&self, outcome: &Outcome) -> bool {
+        outcome.may_be_unsupported || is_plain_test_failure(&outcome.verdict)
     }
 
     fn inspect(

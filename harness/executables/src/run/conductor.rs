@@ -7,7 +7,7 @@ use crate::run::faults::Faults;
 use crate::run::health::Probe;
 use crate::run::job::{Exit, Job, ProcessEvidence};
 use crate::run::judge::evidence::{command_failure, not_simulated};
-use crate::run::judge::{Checked, Judge, unknown};
+use crate::run::judge::{Checked, Circumstances, Judge, unknown};
 use crate::run::observation::Observation;
 use crate::run::operator::Operator;
 use crate::run::output::{self, Line, Printed, Stream, Text};
@@ -372,11 +372,15 @@ impl<'a> Conductor<'a> {
         if !exit.is_success() {
             self.judge.known.record_failed_process(member);
         }
+        let now = Circumstances {
+            members: self.supervisor.members(),
+            faults: &self.faults,
+        };
         match job {
             Job::Main if self.spec.is_test => self.handle_test_exit(index, exit)?,
             Job::Main if member.is_server() => self.handle_server_exit(index, exit)?,
             Job::Step => {
-                let checked = self.judge.examine_step_exit(member, exit);
+                let checked = self.judge.examine_step_exit(member, exit, now);
                 self.judge.tolerate_exit(member, exit.status, checked)?;
                 if exit.is_main {
                     self.operator.record_exit(index, exit.status);
@@ -392,7 +396,8 @@ impl<'a> Conductor<'a> {
             Job::Health => self.probes[index].record_exit(exit.status),
             Job::TestCommand(number) => {
                 let commands = self.test_commands.as_mut().expect("one has been started");
-                let checked = commands.handle_exit(member, number, exit.status, &mut self.judge);
+                let checked =
+                    commands.handle_exit(member, number, exit.status, now, &mut self.judge);
                 self.judge.tolerate_exit(member, exit.status, checked)?;
             }
             Job::Visit => {}
@@ -437,28 +442,26 @@ impl<'a> Conductor<'a> {
             .output_mut(index)
             .note_exit(exit.status, now_ns);
         let server = &self.supervisor[index];
-        let checked = self
-            .judge
-            .examine_server_exit(server, exit, self.supervisor.members());
-        self.judge.tolerate_exit(server, exit.status, checked)?;
+        let now = Circumstances {
+            members: self.supervisor.members(),
+            faults: &self.faults,
+        };
+        let checked = self.judge.examine_server_exit(server, exit, now);
         if !server.ends_with(exit) {
-            return Ok(());
+            return checked;
         }
         server
             .machine
             .log_as(TraceKind::Stop, format_args!("exit: {}", exit.describe()));
+        if server.exits_like_job(exit) && !server.completes_job(exit) {
+            self.judge.note_late_job(server);
+        }
+        checked?;
         if server.completes_job(exit) {
             self.judge.examine_job(server, self.faults.targets())?;
             self.faults.retire(server.server_id());
             self.supervisor.finish_job(index, exit);
             return Ok(());
-        }
-        if server.exits_like_job(exit) {
-            self.judge.note_late_job(server);
-        }
-        if !self.faults.have_begun() {
-            let checked = self.judge.examine_early_stop(server, exit);
-            self.judge.tolerate_exit(server, exit.status, checked)?;
         }
         let reaction = self
             .supervisor

@@ -1,9 +1,9 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
-use crate::run::answers::{Answers, Invocation, Response};
+use crate::run::answers::{Answers, Attempt, Invocation, Response, kind_of};
 use crate::run::properties::{LOG, RECOVERY};
 use crate::spec::system::SystemSpec;
-use gamekeeper_linearizability::formats::{self, Format, Parsed};
+use gamekeeper_linearizability::formats::{self, Format, Parsed, Refusal};
 use gamekeeper_linearizability::{Budget, Verdict as Checked};
 use gamekeeper_linearizability::{log, transactions};
 use gamekeeper_reports::rundir::{Error, Evidence, File, MachineNames, Ops, Symptom, Verdict};
@@ -41,6 +41,9 @@ struct Event {
     value: Value,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     error: Option<Value>,
+    /// Whether the system has evaluated a failed operation, and has declined it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    refused: Option<bool>,
     #[serde(default)]
     time: Value,
     #[serde(default)]
@@ -48,6 +51,10 @@ struct Event {
 }
 
 impl Event {
+    fn is_refused(&self) -> bool {
+        self.refused == Some(true)
+    }
+
     fn record(&self) -> ClientRecord {
         let mut record = self.unabridged_record();
         record.text = shortened(&record.text);
@@ -83,6 +90,7 @@ impl Event {
         } else {
             format!(" {}", self.value)
         };
+        let refused = if self.is_refused() { " (refused)" } else { "" };
         ClientRecord {
             process: self.process.as_u64().unwrap_or_default() as u32,
             time: self.time.as_u64().unwrap_or_default(),
@@ -91,7 +99,7 @@ impl Event {
                 .map(Actor::Machine),
             server: None,
             kind,
-            text: format!("{word} {}{key}{value}{error}", self.f),
+            text: format!("{word} {}{key}{value}{refused}{error}", self.f),
         }
     }
 }
@@ -112,13 +120,21 @@ impl OperationLine {
         let events: Result<_, _> = serde_json::Deserializer::from_str(line)
             .into_iter::<Event>()
             .collect();
-        let is_operation = events.is_ok()
-            || line.starts_with('{') && line.contains("\"invoke\"") && line.contains("\"f\"");
+        let is_operation = events.is_ok() || resembles_operation(line);
         is_operation.then(|| OperationLine {
             line: line.into(),
             events,
         })
     }
+}
+
+/// True if a line has the keys of an operation. In valid JSON, nested keys and values do not count.
+fn resembles_operation(line: &str) -> bool {
+    let has_key = |key: &str| {
+        line.contains(&format!("\"{key}\""))
+            && !serde_json::from_str::<Value>(line).is_ok_and(|it| it.get(key).is_none())
+    };
+    has_key("f") && (has_key("type") || line.contains("\"invoke\""))
 }
 
 /// Lists the operations that were acknowledged by `at_ns`, and those whose outcome was unknown then.
@@ -201,6 +217,8 @@ struct ProcessName {
 pub struct History {
     /// Whether a limit of the simulator or a known failure has kept the workload from finishing.
     pub is_interrupted: bool,
+    /// Why the run is `unknown` unless it has a violation.
+    pub doubt: Option<String>,
     names: MachineNames,
     events: Vec<Event>,
     /// The number of each history process.
@@ -229,7 +247,6 @@ impl History {
     pub fn new(spec: &SystemSpec) -> History {
         History {
             names: spec.names.clone(),
-            answers: Answers::new(spec.model.as_deref()),
             ..History::default()
         }
     }
@@ -264,6 +281,10 @@ impl History {
                 )
             })?;
             for mut event in events {
+                if event.is_refused() && event.r#type != Type::Fail {
+                    let what = "printed `refused` without the type `fail`; use it only for an operation that had no effect";
+                    return Err(malformed(what, &line));
+                }
                 let name = ProcessName {
                     host: host.to_string(),
                     start,
@@ -291,10 +312,7 @@ impl History {
                 event.process = process.into();
                 event.time = time_ns.into();
                 event.host = host.into();
-                if self.activity(host).is_some_and(|it| it.start != start) {
-                    self.answers.abandon(host);
-                }
-                self.track_answer(host, time_ns, process, &event);
+                self.track_answer(host, start, time_ns, process, &event);
                 self.track(host, start, time_ns, process, event.r#type);
                 self.events.push(event);
             }
@@ -323,29 +341,54 @@ impl History {
         self.activity.insert(host.into(), activity);
     }
 
-    fn track_answer(&mut self, host: &str, at_ns: u64, process: usize, event: &Event) {
+    fn track_answer(&mut self, host: &str, start: u64, at_ns: u64, process: usize, event: &Event) {
         let line = self.events.len();
         let response = match event.r#type {
-            Type::Ok => Response::Ok {
-                value: &event.value,
-            },
-            Type::Fail => Response::Fail {
-                error: event.error.as_ref(),
-            },
+            Type::Ok => Response::Answer,
+            Type::Fail if !event.is_refused() => Response::Fail,
+            // The check for linearizability covers it.
+            Type::Fail if event.f == "cas" => Response::Answer,
+            Type::Fail => Response::Refusal,
             Type::Info => Response::Info,
             Type::Invoke => {
                 let call = Invocation {
                     line,
                     at_ns,
                     host: host.into(),
-                    f: event.f.clone(),
-                    key: event.key.as_ref().map(Value::to_string).unwrap_or_default(),
-                    argument: event.value.clone(),
+                    start,
+                    kind: kind_of(&event.f, &event.value),
                 };
                 return self.answers.invoke(process, call);
             }
         };
         self.answers.complete(process, line, at_ns, response);
+    }
+
+    /// Lets the checker judge refusals of one kind, until one of them is an answer.
+    pub fn judge_refusals(&mut self, refusals: Vec<Attempt>, spec: &SystemSpec) {
+        let settings = checker_settings(spec);
+        let parsed = formats::read(&self.to_json_lines(), &settings);
+        for mut attempt in refusals {
+            let refusal = match &parsed {
+                Ok(Parsed::Objects(file)) => file
+                    .judge_refusal(attempt.call.line + 1, &settings.budget)
+                    .unwrap_or(Refusal::Unexplained),
+                Ok(Parsed::Log(_) | Parsed::Transactions(_)) => Refusal::Accepted,
+                Err(_) => Refusal::Unexplained,
+            };
+            if refusal == Refusal::Undecided {
+                let kind = &attempt.call.kind;
+                self.doubt = Some(format!(
+                    "the checker exceeded its budget on a refused {kind}"
+                ));
+            }
+            if refusal != Refusal::Unexplained {
+                attempt.response = Response::Answer;
+                return self.answers.update(attempt);
+            }
+            attempt.response = Response::UnexplainedRefusal;
+            self.answers.update(attempt);
+        }
     }
 
     /// True if this machine has begun the final reads or polls of a log.
@@ -466,21 +509,7 @@ impl History {
             let why = "no operation succeeded; see the output of the clients in the report".into();
             return Verdict::Vacuous { why };
         }
-        let settings = formats::Settings {
-            format: Some(Format::Json),
-            model: spec.model.as_deref().and_then(|name| name.parse().ok()),
-            start: Some(
-                spec.initial_value
-                    .as_ref()
-                    .map_or("nil".into(), Value::to_string),
-            ),
-            any_start: false,
-            ignore_zxid: false,
-            budget: Budget {
-                configurations: CONFIGURATIONS_MAX,
-                ..Budget::default()
-            },
-        };
+        let settings = checker_settings(spec);
         let report = match formats::read(lines, &settings) {
             Ok(Parsed::Objects(file)) => file.check(&settings),
             Ok(Parsed::Log(_)) if spec.model.is_none() => {
@@ -618,6 +647,24 @@ impl History {
     }
 }
 
+fn checker_settings(spec: &SystemSpec) -> formats::Settings {
+    formats::Settings {
+        format: Some(Format::Json),
+        model: spec.model.as_deref().and_then(|name| name.parse().ok()),
+        start: Some(
+            spec.initial_value
+                .as_ref()
+                .map_or("nil".into(), Value::to_string),
+        ),
+        any_start: false,
+        ignore_zxid: false,
+        budget: Budget {
+            configurations: CONFIGURATIONS_MAX,
+            ..Budget::default()
+        },
+    }
+}
+
 /// Returns the verdict of `judge` on the new anomalies, or on all if none is new. Each is matched
 /// alone, because a verdict names all of its anomalies.
 fn judge_anomalies<A: Clone>(
@@ -661,8 +708,8 @@ impl Interpreter for JsonHistory {
                 "a wrong command, or recovery code that rejects the files that a crash has left",
             ),
             "server crashed" => (
-                "no server dies from a signal, panics, or fails before the first fault",
-                "a failed assertion or a memory error",
+                "no server exits without a request, except after a recent fault that `stops_after` accepts",
+                "a failed assertion, a memory error, or an intended exit that the system does not declare",
             ),
             RECOVERY => (
                 "each kind of operation that the workload keeps trying after the faults gets an answer within `recovery_limit_ms`",

@@ -2,7 +2,7 @@
 
 use crate::run::job::Job;
 use crate::run::judge::evidence::{failure_with_symptom, quote, with_stacks};
-use crate::run::judge::{Checked, Judge, unknown};
+use crate::run::judge::{Checked, Circumstances, Judge, unknown};
 use crate::run::output::Transcript;
 use crate::run::properties::TEST_COMMAND_FAILED;
 use crate::run::supervisor::Member;
@@ -220,6 +220,7 @@ impl TestCommands {
         member: &Member,
         job: u32,
         status: Status,
+        now: Circumstances,
         judge: &mut Judge,
     ) -> Checked {
         let now_ns = member.now_ns();
@@ -240,7 +241,7 @@ impl TestCommands {
         // The last command runs when all faults have ended, so an earlier fault does not excuse it.
         let runs_under_faults =
             running.command.kind.is_driver() || running.command.kind == Kind::Anytime;
-        if runs_under_faults && member.machine.diagnostics().has_seen_disk_fault {
+        if runs_under_faults && now.has_disk_error(member) {
             self.interrupted.push(running.command);
             judge.excuse(
                 format!("{what} after a disk fault"),

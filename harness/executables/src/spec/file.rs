@@ -9,6 +9,7 @@ use crate::spec::faults::{
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
+use crate::spec::stops::{StopCause, reject_allow_panics};
 use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
 };
@@ -305,8 +306,13 @@ struct Section {
     files: BTreeMap<String, String>,
     data: Option<Vec<String>>,
     leader: Option<String>,
-    #[serde(default)]
-    allow_panics: bool,
+    stops_after: Option<Vec<StopCause>>,
+    #[serde(
+        default,
+        rename = "allow_panics",
+        deserialize_with = "reject_allow_panics"
+    )]
+    _allow_panics: (),
     #[serde(default)]
     wait: bool,
 }
@@ -339,7 +345,7 @@ impl Section {
             files: self.files.clone(),
             leader: self.leader.clone(),
             data,
-            allow_panics: self.allow_panics,
+            stops_after: self.stops_after.clone(),
             wait: self.wait,
             ..MachineSpec::default()
         })
@@ -433,8 +439,8 @@ impl Section {
             "`health` applies only to servers".into()
         } else if self.image.is_none() && self.health.as_ref().is_some_and(Command::is_empty) {
             "`health` is empty".into()
-        } else if self.allow_panics && role != Role::Server {
-            "`allow_panics` applies only to servers".into()
+        } else if self.stops_after.is_some() && role != Role::Server {
+            "`stops_after` applies only to servers".into()
         } else if self.faults.is_some() && role != Role::Server {
             "`faults` applies only to servers".into()
         } else if self.name.is_some() && !is_group {

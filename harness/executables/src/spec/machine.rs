@@ -2,7 +2,8 @@
 
 use crate::spec::command::Command;
 use crate::spec::container;
-use crate::spec::start::StartRules;
+use crate::spec::start::{RestartPolicy, StartRules};
+use crate::spec::stops::StopCause;
 use crate::spec::wiring::Wiring;
 use regex_lite::Regex;
 use serde_json::Value;
@@ -53,8 +54,8 @@ pub struct MachineSpec {
     pub data: Vec<String>,
     /// For a server: a regular expression for the line that it prints when it becomes the leader.
     pub leader: Option<String>,
-    /// For a server: whether a panic only leads to a restart.
-    pub allow_panics: bool,
+    /// For a server: what replaces the default of [`Self::stop_causes`].
+    pub stops_after: Option<Vec<StopCause>>,
     /// For a client: whether it must exit before the check starts.
     pub wait: bool,
     pub start: StartRules,
@@ -81,6 +82,21 @@ impl MachineSpec {
             .clone()
             .or_else(of_image)
             .filter(|it| !it.is_empty())
+    }
+
+    pub fn has_restart_policy(&self) -> bool {
+        self.start.restart != RestartPolicy::No
+    }
+
+    /// The reasons for which a server may stop without a request.
+    pub fn stop_causes(&self) -> &[StopCause] {
+        match &self.stops_after {
+            Some(causes) => causes,
+            None if self.has_restart_policy() => {
+                &[StopCause::DiskError, StopCause::ConnectionFailure]
+            }
+            None => &[StopCause::DiskError],
+        }
     }
 
     pub fn leader_pattern(&self) -> Result<Option<Regex>, regex_lite::Error> {

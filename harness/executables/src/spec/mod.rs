@@ -10,6 +10,7 @@ pub mod image;
 pub mod machine;
 pub mod start;
 pub mod start_time;
+pub mod stops;
 pub mod system;
 pub mod templates;
 pub mod wiring;

@@ -255,3 +255,34 @@ fn slow_server_has_the_default_retries_and_a_start_period_after_a_kill() {
         project.expect(run, code, text);
     }
 }
+
+#[test]
+fn after_the_first_start_a_restart_policy_excuses_a_clean_exit() {
+    let Some(project) = Project::new("start-over") else {
+        return;
+    };
+    for (restart, script, extension, code, text) in [
+        ("always", "sleep 1.1", json!({}), 0, "code 0 with `restart`"),
+        ("no", "sleep 1.1", json!({}), 1, "server crashed"),
+        ("always", "sleep 1.1; exit 1", json!({}), 1, "stops_after"),
+        (
+            "no",
+            "test -e /a && sleep 99; : >/a; sleep 1.1",
+            json!({"stops_after": ["anything"]}),
+            0,
+            "excused",
+        ),
+        (
+            "no",
+            IDLE,
+            json!({"allow_panics": true}),
+            2,
+            "set `stops_after`",
+        ),
+    ] {
+        let mut db = service(script, health("true"));
+        db["restart"] = json!(restart);
+        project.define(json!({"services": {"db": db}, "x-sim": {"services": {"db": extension}}}));
+        project.expect(RUN, code, text);
+    }
+}

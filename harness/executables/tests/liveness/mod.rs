@@ -27,80 +27,8 @@ fn expect(name: &str, text: &str, plan: &str, expected: &[&str]) -> Option<Run> 
     Some(run)
 }
 
-fn traceback(function: &str, error: &str) -> String {
+pub(super) fn traceback(function: &str, error: &str) -> String {
     format!("Traceback (most recent call last):\n  File \"a.py\", line 1, in {function}\n{error}\n")
-}
-
-#[test]
-#[ignore = "slow: cargo test --workspace -- --ignored uncaught_exception_needs_an_excuse"]
-fn uncaught_exception_needs_an_excuse() {
-    const CRASHED: &[&str] = &["[invalid: server crashed", "uncaught exception"];
-    const EXCUSED: &[&str] = &["[valid", "after a connection failure"];
-    const HANDLED: &[&str] = &["[valid", "and was restarted"];
-    const REFUSED: &str = "bash -c ': </dev/tcp/10.0.1.1/1'";
-    const LONG_AGO: &str = "bash -c ': </dev/tcp/10.0.1.1/1'; sleep 2.2";
-    let python = |error: &str| traceback("<module>", error);
-    let java =
-        |error: &str| format!("Exception in thread \"main\" {error}\n\tat A.main(A.java:1)\n");
-    let node = |error: &str| format!("{error}\n    at f (/a.js:1:1)\nNode.js v20.1.0\n");
-    let in_handler = format!(
-        "{LONG_AGO}; echo '{}During handling of the above exception, another exception occurred:'",
-        python("ConnectionRefusedError")
-    );
-    let mut cases = vec![
-        (
-            in_handler.as_str(),
-            python("RuntimeError: giving up"),
-            EXCUSED,
-        ),
-        (in_handler.as_str(), python("KeyError: 1"), CRASHED),
-        (REFUSED, python("EOFError"), EXCUSED),
-        (LONG_AGO, python("EOFError: Ran out of input"), CRASHED),
-        (LONG_AGO, python("ValueError: negative timeout"), CRASHED),
-        (
-            LONG_AGO,
-            java("java.io.IOException: Stream closed"),
-            CRASHED,
-        ),
-        (
-            LONG_AGO,
-            node("TypeError: onTimeout is not a function"),
-            CRASHED,
-        ),
-        (":", traceback("serve", "KeyError"), HANDLED),
-        (
-            ":",
-            format!("ERROR:root:oh\n{}", python("KeyError")),
-            HANDLED,
-        ),
-        (
-            ":",
-            "java.lang.Error\n\tat A.main(A.java:1)\n".into(),
-            HANDLED,
-        ),
-        (":", python("TimeoutError"), CRASHED),
-        (":", python("ConnectionError"), CRASHED),
-        (LONG_AGO, python("KeyError: 'connection'"), CRASHED),
-        (LONG_AGO, python("KeyError: 'timeout'"), CRASHED),
-    ];
-    for report in [python, java, node] {
-        cases.push((":", report("StateError: x"), CRASHED));
-        cases.push((REFUSED, report("StateError: x"), EXCUSED));
-        cases.push((LONG_AGO, report("StateError: x"), CRASHED));
-        cases.push((LONG_AGO, report("Error: Connection refused"), EXCUSED));
-        cases.push((LONG_AGO, report("TimeoutError"), EXCUSED));
-        cases.push((REFUSED, report("AssertionError: x"), CRASHED));
-    }
-    for (before, report, expected) in cases {
-        let text = format!(
-            "[[server]]
-            command = '''echo >>n; sync; [ $(wc -l <n) = 2 ] || exec sleep 99; {before}; cat report; exit 1'''
-            files.report = '''{report}'''
-            [[client]]
-            command = 'sleep 99'"
-        );
-        expect("exception", &text, KILL, expected);
-    }
 }
 
 #[test]
@@ -182,7 +110,7 @@ fn long_recovery_leaves_health_its_full_limit() {
 #[test]
 fn report_is_remembered_until_the_exit() {
     const CRASHED: &[&str] = &["[invalid: server crashed", "what: \"StateError\""];
-    const LISTED: &[&str] = &["[valid", "and was restarted"];
+    const UNNAMED: &[&str] = &["[invalid: server crashed", "without a request"];
     let java = "...Exception in thread \"main\" StateError\n\tat A.main(A.java:1)\n";
     let node = "StateError\n    at f (/a.js:1:1)\nNode.js v20.1.0\n";
     let thread = traceback("_bootstrap_inner", "StateError");
@@ -191,9 +119,9 @@ fn report_is_remembered_until_the_exit() {
         (java, ":", 1, CRASHED),
         (node, ":", 7, CRASHED),
         (&thread, ":", 0, CRASHED),
-        (&printed, ":", 1, LISTED),
-        (java, "(exit 1)", 1, LISTED),
-        ("", ":", 0, LISTED),
+        (&printed, ":", 1, UNNAMED),
+        (java, "(exit 1)", 1, UNNAMED),
+        ("", ":", 0, UNNAMED),
     ] {
         let text = format!(
             "[[server]]
@@ -281,9 +209,11 @@ fn embedded_store_must_open_again_however_slowly() {
 }
 
 /// Defines `op F ARGUMENT TYPE [RESULT [ERROR]]`, which prints an invocation and its completion.
+/// The error `refused` marks a refusal.
 pub(super) const OP: &str = r#"op() {
+    [ "$5" = refused ] && refused=true || refused=false
     printf '{"type":"invoke","f":"%s","key":%s,"value":%s}\n' $1 ${key:-null} "$2"
-    printf '{"type":"%s","f":"%s","key":%s,"value":%s,"error":"%s"}\n' $3 $1 ${key:-null} "${4:-$2}" "$5"
+    printf '{"type":"%s","f":"%s","key":%s,"value":%s,"error":"%s","refused":%s}\n' $3 $1 ${key:-null} "${4:-$2}" "$5" $refused
 }"#;
 
 #[test]
@@ -298,38 +228,50 @@ fn each_kind_of_operation_needs_an_answer() {
         (REGISTER, "op read 1 ok; op write 2 fail", "no write succ"),
         (REGISTER, "op read 1 fail; op write 2 ok", "no read succ"),
         (REGISTER, "op read 1 ok; op cas [1,2] fail", "no cas succ"),
-        (REGISTER, "op read 1 ok; op cas [7,2] fail", VALID),
+        (
+            REGISTER,
+            "op read 1 ok; op cas [7,2] fail '' refused",
+            VALID,
+        ),
         (REGISTER, "op cas [7,2] fail '' ECONNRESET", "no operation"),
         (
             REGISTER,
             "op read 1 ok; [ $i -gt 5 ] || op write 2 fail",
-            VALID,
+            "[unknown: no write",
         ),
         (
             REGISTER,
             "op read 1 ok; op write 1 fail; [ $i != 9 ] || op write 1 ok",
             VALID,
         ),
-        ("op write 1 ok", "op read 1 ok; op cas [1,2] fail", VALID),
-        (QUEUE, "op dequeue null fail", VALID),
+        (
+            "op write 1 ok",
+            "op read 1 ok; op cas [1,2] fail",
+            "no cas succ",
+        ),
+        (QUEUE, "op dequeue null fail '' refused", VALID),
         (
             QUEUE,
-            "op enqueue $i ok; op dequeue null fail",
+            "op enqueue $i ok; op dequeue null fail '' refused",
             "no dequeue succ",
         ),
-        ("op acquire null ok", "op acquire null fail", VALID),
-        (LOCK, "op acquire null fail", "no operation"),
+        (
+            "op acquire null ok",
+            "op acquire null fail '' refused",
+            VALID,
+        ),
+        (LOCK, "op acquire null fail '' refused", "no operation"),
         (REGISTER, "op cas [7,2] fail '' Unavailable", "no operation"),
-        (QUEUE, "op dequeue null fail '' timeout", VALID),
+        (QUEUE, "op dequeue null fail '' timeout", "no operation"),
         (
             "op enqueue 0 info; op dequeue null ok 0; op enqueue 1 ok",
-            "op dequeue null fail",
+            "op dequeue null fail '' refused",
             "no operation",
         ),
         (
             "op acquire null ok",
             "op acquire null fail '' 'held by another connection'",
-            VALID,
+            "to its `fail`",
         ),
         (
             r#"op txn '[["append",1,0]]' ok"#,
@@ -346,23 +288,61 @@ fn each_kind_of_operation_needs_an_answer() {
 }
 
 #[test]
-fn outdated_state_explains_no_refusal() {
-    const SET: &str = "op add 0 ok; op add 1 info";
-    for (model, before, repeated) in [
-        ("set", SET, "op read null ok [0]; op add 1 fail"),
-        ("set", SET, "op contains 1 ok false; op add 1 fail"),
-        (
-            "mutex",
-            "sleep 0.2; op release null ok",
-            "op acquire null fail",
-        ),
+fn leaked_lock_is_no_answer_even_with_overlapping_contenders() {
+    let contend = r#"sleep 0.{id}; while :; do echo '{"type":"invoke","f":"acquire"}'; sleep 2
+        echo '{"type":"fail","f":"acquire","refused":true}'; done"#;
+    for (release, expected) in [
+        ("ok", &["[invalid: recovery", "no possible state"][..]),
+        ("info", &["[valid"]),
     ] {
         let text = format!(
-            "model = '{model}'\n{IDLE}[[client]]
-            command = '''{OP}; [ {model} = set ] || op acquire null ok'''
+            "model = 'lock'\n{IDLE}[[client]]
+            command = '''{OP}; op acquire null ok; op release null {release}'''
             [[client]]
-            command = '''{OP}; {before}; while sleep 1; do {repeated}; done'''"
+            count = 2
+            command = '''{contend}'''"
         );
-        expect("outdated", &text, KILL, &["[invalid: recovery"]);
+        expect("leaked-lock", &text, KILL, expected);
+    }
+}
+
+#[test]
+fn missing_answer_is_never_valid() {
+    const HANG: &str = r#"echo '{"type":"invoke","f":"write","value":1}'"#;
+    for (table, script, expected) in [
+        (
+            "[[client]]",
+            "sleep 3.7; op write 1 info",
+            "[unknown: no write",
+        ),
+        (
+            "[[client]]",
+            &format!("{HANG}; sleep 99"),
+            "[unknown: no write",
+        ),
+        ("[[client]]", HANG, "[valid"),
+        (
+            "[[client]]",
+            "op write 1 info; sleep 9; op write 1 info",
+            "[unknown: no write",
+        ),
+        ("[check]", "op write 1 fail", "to its `fail`"),
+        (
+            "[check]",
+            "op write 1 fail; op read 7 ok",
+            "[invalid: linearizability",
+        ),
+        (
+            "[check]",
+            "op write 1 info '' refused",
+            "[invalid: malformed",
+        ),
+        ("[check]", "op read null ok None", "[invalid: malformed"),
+    ] {
+        let text = format!(
+            "{IDLE}[[client]]\ncommand = '''{OP}; sleep 3.7; op read null ok'''
+            {table}\ncommand = '''{OP}; {script} '''"
+        );
+        expect("unanswered", &text, KILL, &[expected]);
     }
 }

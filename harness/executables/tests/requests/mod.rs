@@ -1,6 +1,6 @@
 //! The verdicts on programs that ask for what the simulator lacks or does not enforce.
 
-use super::{IDLE, run, system};
+use super::{IDLE, identity, run, system};
 use gamekeeper_runner::Run;
 use std::path::PathBuf;
 use std::process::Command;
@@ -61,37 +61,39 @@ fn unenforced_limit_is_unknown_once_it_is_reached() {
 }
 
 #[test]
-fn program_that_needs_an_omitted_facility_is_unknown() {
-    for (steps, detail) in [
-        ("ring 'io_uring is required'", "io_uring"),
-        ("ring 'no io_uring; pass --epoll instead'", "io_uring"),
-        ("ring 'io_uring failed, no fallback'", "io_uring"),
-        ("sandbox 'cannot create a namespace'", "namespaces"),
-        ("console perror", "terminal"),
-        ("route perror", "IPv6"),
-        ("engine perror", "Docker"),
-        ("group 'cannot create the cgroup'", "cgroups"),
-        ("sandbox perror", "namespaces"),
-        ("console 'the input is not a TTY'", "terminal"),
-        ("pty", "pseudo-terminals"),
-    ] {
-        expect("needs", &format!("./request {steps}"), "unknown", detail);
+fn probes_neither_end_a_run_nor_excuse_its_failure() {
+    let probes = "./request ring route engine group sandbox console";
+    expect("probes", probes, "valid", "");
+    expect("probes", "./request pty", "unknown", "pseudo-terminals");
+    let text = format!("{IDLE}[check]\ncommand = '{probes} ring perror'");
+    if let Some(run) = run_system("probes", &text, "") {
+        assert_eq!(run.outcome.verdict.name(), "invalid");
+        let caveats = run.outcome.caveats().concat();
+        for name in ["io_uring", "IPv6", "docker.sock", "cgroup", "namespaces"] {
+            assert!(caveats.contains(name), "{caveats}");
+        }
     }
 }
 
 #[test]
-fn probes_neither_end_a_run_nor_excuse_its_failure() {
-    let probes = "./request ring route engine group sandbox console";
-    expect("probes", probes, "valid", "");
-    for ending in [
-        "'a write is lost'",
-        "open perror",
-        "inspect perror",
-        "'using the limits of cgroup v2'",
-        "sleep 2 'a key is lost in namespace orders'",
-        "'no io_uring, using epoll instead'",
+fn sweep_is_unknown_if_a_server_with_a_rejected_call_never_comes_up() {
+    for (steps, code, text) in [
+        ("ring stop", 3, "is not simulated: request: io_uring_setup"),
+        ("io_uring", 1, "server cannot start"),
+        ("ring sleep 2 io_uring", 1, "server crashed"),
     ] {
-        expect("probes", &format!("{probes} {ending}"), "invalid", "");
+        let file = format!(
+            "copy = [{:?}]\nphases = {{ warmup_ms = 3000, faults_ms = 1000 }}\n[[server]]\ncommand = 'exec ./request {steps}'",
+            *PROGRAM
+        );
+        if let Some((_, dir)) = system("control", &file) {
+            identity::expect(
+                &dir,
+                "--system system.toml sweep --seeds 0..3 --jobs 1",
+                code,
+                text,
+            );
+        }
     }
 }
 

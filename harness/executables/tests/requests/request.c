@@ -47,10 +47,8 @@ int main(int argc, char **argv) {
         else if (IS("group")) mkdir("/sys/fs/cgroup/mine", 0755);
         else if (IS("sandbox")) syscall(SYS_clone, CLONE_NEWUSER | SIGCHLD, 0, 0, 0, 0);
         else if (IS("console")) isatty(0);
-        else if (IS("inspect")) isatty(open(argv[0], O_RDONLY));
         else if (IS("sleep")) sleep(atoi(*++step));
         else if (IS("pty")) posix_openpt(O_RDWR);
-        else if (IS("open")) open("missing", O_RDONLY);
         else if (IS("allocate")) free(malloc(200 << 20));
         else if (IS("grow")) sbrk(200 << 20);
         else if (IS("queue")) overfill_signal_queue();

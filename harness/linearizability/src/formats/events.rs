@@ -16,8 +16,9 @@ use std::collections::BTreeSet;
 pub(super) enum Completion {
     /// The operation took effect and returned this value.
     Ok(Form),
-    /// A compare-and-set that found a different value.
-    CasFailed,
+    /// The operation had no effect because of the state that it observed, as when a
+    /// compare-and-set finds a different value.
+    Declined,
     /// The operation had no effect.
     Fail,
     /// The operation is indeterminate: it may have taken effect, or may still do so.
@@ -39,6 +40,8 @@ pub(super) struct Call {
     pub(super) key: Option<Form>,
     pub(super) argument: Form,
     pub(super) completion: Completion,
+    /// Whether the completion is a `:fail` with `:refused true`.
+    pub(super) is_refused: bool,
 }
 
 impl Call {
@@ -54,6 +57,7 @@ impl Call {
             key: Some(Form::Nil),
             argument: value,
             completion: Completion::Info,
+            is_refused: false,
         }
     }
 
@@ -94,7 +98,7 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
 ///
 /// In the etcd logs of Knossos and Porcupine, a `:fail` event that repeats the arguments of its
 /// `:cas` means that the operation read the register and found a different value. In other formats,
-/// `:fail` only means that the operation had no effect.
+/// that needs `:refused true`.
 pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
@@ -160,6 +164,7 @@ struct Event {
     f: String,
     key: Option<Form>,
     value: Form,
+    is_refused: bool,
 }
 
 /// Pairs events into calls. With `records_cas_failures`, a failed `:cas` is treated as [`of_log`]
@@ -271,6 +276,7 @@ impl Calls {
                 key: event.key,
                 argument: event.value,
                 completion: Completion::Info,
+                is_refused: false,
             });
             return Ok(());
         }
@@ -299,14 +305,16 @@ impl Calls {
             return Err(FormatError::new(event.line, ":key", reason));
         }
         call.end_line = event.line;
+        call.is_refused = event.is_refused;
         call.completion = match event.kind {
             Kind::Info | Kind::Invoke => return Ok(()),
             Kind::Ok => Completion::Ok(event.value),
             Kind::Fail
                 if self.records_cas_failures && call.f == "cas" && call.argument == event.value =>
             {
-                Completion::CasFailed
+                Completion::Declined
             }
+            Kind::Fail if call.is_refused && call.f == "cas" => Completion::Declined,
             Kind::Fail => Completion::Fail,
         };
         call.ret = Some(time);
@@ -345,7 +353,14 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
         None if form.get("value").is_some_and(list_append::is_transaction) => "txn".to_owned(),
         None => return invalid(":f", "is missing or is not a keyword"),
     };
+    let is_refused = match form.get("refused") {
+        None | Some(Form::Nil) => false,
+        Some(Form::Atom(token)) if token == "false" => false,
+        Some(Form::Atom(token)) if token == "true" && kind == Kind::Fail => true,
+        Some(_) => return invalid(":refused", "must be false, or true with the type :fail"),
+    };
     Ok(Event {
+        is_refused,
         line,
         process,
         name,

@@ -95,7 +95,7 @@ impl<'a> Index<'a> {
             let Some(value) = written_value(call) else {
                 continue;
             };
-            if !matches!(call.completion, Completion::Fail | Completion::CasFailed) {
+            if !matches!(call.completion, Completion::Fail | Completion::Declined) {
                 let first = index.written.entry((key(call), value)).or_insert(call.call);
                 *first = call.call.min(*first);
                 continue;

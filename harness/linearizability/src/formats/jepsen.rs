@@ -268,7 +268,8 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     for call in argument {
         match &call.completion {
             _ if call.f != "drain" => calls.push(call),
-            Completion::Fail | Completion::CasFailed | Completion::Ok(Form::Nil) => {}
+            Completion::Fail if call.is_refused => calls.push(dequeue(&call, Completion::Fail)),
+            Completion::Fail | Completion::Declined | Completion::Ok(Form::Nil) => {}
             Completion::Ok(Form::Seq(elements)) => {
                 let elements = elements.iter().cloned();
                 calls.extend(elements.map(|element| dequeue(&call, Completion::Ok(element))));
@@ -338,7 +339,7 @@ fn model_history<M: Model<Key = ()>>(
             .map_or(NIL, |key| symbol(&mut symbols, key));
         let response = match &call.completion {
             Completion::Ok(response) => Some(response),
-            Completion::CasFailed => Some(&call.argument),
+            Completion::Declined => Some(&call.argument),
             Completion::Info | Completion::Fail => None,
         };
         let (op, outcome) = convert(&mut symbols, call, response)?;
@@ -383,7 +384,7 @@ pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>,
             RegisterOp::Read => RegisterOutcome::Value(symbol(symbols, response)),
             RegisterOp::Write(_) => RegisterOutcome::Done,
             RegisterOp::Cas(..) => {
-                RegisterOutcome::Swapped(call.completion != Completion::CasFailed)
+                RegisterOutcome::Swapped(call.completion != Completion::Declined)
             }
         });
         Ok((op, outcome))
@@ -483,7 +484,7 @@ pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, Form
             "acquire" => MutexOp::Acquire,
             _ => MutexOp::Release,
         };
-        Ok((op, response.map(|_| true)))
+        Ok((op, response.map(|_| !call.is_refused)))
     })
 }
 
@@ -525,7 +526,7 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
             name if takes || named.contains(&name) => name,
             name => unnamed.get(&name).cloned().unwrap_or(name),
         };
-        if takes {
+        if takes && !call.is_refused {
             last.insert(call.process, by.clone());
         }
         let by = symbols.number(&by);
@@ -534,7 +535,7 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
             "release" => LockOp::Release(by),
             _ => LockOp::Expire(by),
         };
-        Ok((op, response.map(|_| ())))
+        Ok((op, response.map(|_| !call.is_refused)))
     })
 }
 

@@ -52,7 +52,7 @@ fn parse_operation(symbols: &mut Symbols, call: &Call) -> Result<Operation, Form
             Outcome::Ok { ret },
             parse_result(symbols, call, function, result)?,
         ),
-        (Completion::Fail | Completion::CasFailed, _) => (Outcome::Failed, Vec::new()),
+        (Completion::Fail | Completion::Declined, _) => (Outcome::Failed, Vec::new()),
         (Completion::Ok(_) | Completion::Info, _) => (Outcome::Indeterminate, Vec::new()),
     };
     Ok(Operation {

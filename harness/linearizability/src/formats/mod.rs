@@ -34,6 +34,7 @@ mod jepsen;
 mod list_append;
 mod log;
 mod read;
+mod refusal;
 mod report;
 mod start;
 mod tsv;
@@ -41,6 +42,7 @@ mod tsv;
 pub use crate::reduce::Budget as ReductionBudget;
 pub use explanation::{Entry, Evidence, Explanation, Reduced};
 pub use read::{File, Format, ModelName, Operations, Parsed, Settings, check, read};
+pub use refusal::Refusal;
 pub use report::Report;
 
 use crate::{Model, OperationOf};

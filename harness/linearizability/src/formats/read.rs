@@ -160,7 +160,7 @@ pub enum Operations {
 pub struct File {
     pub operations: Operations,
     /// The calls that the operations were built from. Empty for tab-separated files.
-    calls: Vec<Call>,
+    pub(super) calls: Vec<Call>,
 }
 
 /// Reads a history and checks it for linearizability.

@@ -409,8 +409,8 @@ impl Inferable for Mutex {
 }
 
 impl Inferable for Lock {
-    /// Returns no states, because every operation that is legal on a held lock is also legal on a
-    /// free one.
+    /// Returns no states, because every successful operation that is legal on a held lock is also
+    /// legal on a free one.
     fn starts(_: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<Self::State>> {
         Vec::new()
     }

@@ -27,7 +27,9 @@ pub enum LockOp {
 
 impl Model for Lock {
     type Op = LockOp;
-    type Outcome = ();
+    /// Whether the operation succeeded. A failed acquire shows that the lock was held, and any other
+    /// failure that the named holder did not have it.
+    type Outcome = bool;
     type State = Option<Symbol>;
     type Key = ();
 
@@ -35,8 +37,18 @@ impl Model for Lock {
         None
     }
 
-    fn step(&self, held: &Option<Symbol>, op: &LockOp, _: Option<&()>) -> Option<Option<Symbol>> {
+    fn step(
+        &self,
+        held: &Option<Symbol>,
+        op: &LockOp,
+        outcome: Option<&bool>,
+    ) -> Option<Option<Symbol>> {
+        let has_failed = outcome == Some(&false);
         match *op {
+            LockOp::Acquire(_) if has_failed => held.is_some().then_some(*held),
+            LockOp::Release(by) | LockOp::Expire(by) if has_failed => {
+                (*held != Some(by)).then_some(*held)
+            }
             LockOp::Acquire(by) => held.is_none().then_some(Some(by)),
             LockOp::Release(by) | LockOp::Expire(by) => Some(held.filter(|holder| *holder != by)),
         }
@@ -44,13 +56,17 @@ impl Model for Lock {
 
     fn key(&self, _op: &LockOp) {}
 
-    fn describe_operation(&self, op: &LockOp, outcome: Option<&()>) -> String {
+    fn describe_operation(&self, op: &LockOp, outcome: Option<&bool>) -> String {
         let (request, by) = match op {
             LockOp::Acquire(by) => ("acquire by", by),
             LockOp::Release(by) => ("release by", by),
             LockOp::Expire(by) => ("end of the session of", by),
         };
-        let end = outcome.map_or(" -> indeterminate", |()| "");
+        let end = match outcome {
+            Some(true) => "",
+            Some(false) => " -> failed",
+            None => " -> indeterminate",
+        };
         format!("{request} {}{end}", self.symbols.name(*by))
     }
 

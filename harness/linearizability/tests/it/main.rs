@@ -9,6 +9,7 @@ mod jepsen;
 mod linear;
 mod log;
 mod reduce;
+mod refusals;
 mod simulated;
 mod transactions;
 

@@ -1,20 +1,16 @@
 //! What a machine records so that the conductor can explain a failure. No process can observe it.
 
-use super::{Omissions, Rejection};
 use gamekeeper_tracee::Location;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// What has gone wrong on a machine since its last boot.
 #[derive(Default)]
 pub struct Diagnostics {
-    /// Whether a process has seen a fault of the disk.
-    pub has_seen_disk_fault: bool,
+    /// When a process last saw a fault of the disk.
+    pub disk_fault_ns: Option<u64>,
     /// The stack of the latest thread that has crashed or computed endlessly.
     pub backtrace: Option<Backtrace>,
-    /// The latest request that was rejected because it is not simulated.
-    pub rejection: Option<Rejection>,
-    pub omissions: Omissions,
     pub connections: ConnectionHistory,
 }
 
@@ -29,13 +25,15 @@ pub struct Activity {
     pub has_addressed_neighbour: bool,
     /// Whether a process has listened on any socket, or has bound a UDP port of its own choice.
     pub has_listened: bool,
+    /// Whether a request has failed because it is not simulated.
+    pub has_rejected_request: bool,
 }
 
 /// What has happened to the connections of a machine since its command was started.
 #[derive(Default)]
 pub struct ConnectionHistory {
-    /// Whether a connection with another machine was attempted or accepted.
-    pub has_used_network: bool,
+    /// The machines that this one has addressed, and those that have addressed it.
+    pub peers: BTreeSet<Ipv4Addr>,
     /// The times at which a connection was refused or reset or timed out, and at which a process
     /// learned of that.
     pub failures_ns: Vec<u64>,

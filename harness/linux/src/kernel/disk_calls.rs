@@ -66,7 +66,7 @@ fn signature(call: Sysno) -> &'static [Argument] {
 impl Kernel {
     fn is_disk_error(&self, result: &Result) -> bool {
         matches!(result, Err(Failure::Errno(Errno::EIO | Errno::ENOSPC)))
-            && self.machine.diagnostics().has_seen_disk_fault
+            && self.machine.diagnostics().disk_fault_ns.is_some()
     }
 
     /// Logs the result of a call, if it has an index in the log.

@@ -326,7 +326,7 @@ impl Machine {
     }
 
     pub(super) fn note_disk_fault(&self) {
-        self.diagnostics.borrow_mut().has_seen_disk_fault = true;
+        self.diagnostics.borrow_mut().disk_fault_ns = Some(self.true_ns());
     }
 
     /// Accounts for a write, and ends the run if the files of all machines need too much memory.
@@ -355,6 +355,19 @@ impl Machine {
     /// The machine of this run that has the address.
     pub fn neighbour(&self, ip: Ipv4Addr) -> Option<Rc<Machine>> {
         self.shared.machine(ip)
+    }
+
+    /// Records that a process has sent a datagram or a connection request to this address.
+    pub(super) fn note_peer(&self, ip: Ipv4Addr) {
+        if let Some(peer) = self.neighbour(ip) {
+            self.activity.borrow_mut().has_addressed_neighbour = true;
+            self.diagnostics.borrow_mut().connections.peers.insert(ip);
+            peer.diagnostics
+                .borrow_mut()
+                .connections
+                .peers
+                .insert(self.ip);
+        }
     }
 
     /// The kernels of the other machines that are up.
@@ -394,7 +407,7 @@ impl Machine {
     /// Returns `None` if the destination is unreachable.
     pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, Vec<u64>)> {
         let there = self.neighbour(to)?;
-        self.activity.borrow_mut().has_addressed_neighbour = true;
+        self.note_peer(to);
         let latency_ns =
             self.shared
                 .world

@@ -76,13 +76,12 @@ pub use event::{Event, JobId};
 pub use exec::{Launch, StartError};
 pub use fault_points::DiskOperation;
 pub use machine::{BootError, BootImage, Machine};
-pub use omissions::Omissions;
 pub use open_ports::{Port, Protocol};
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;
 pub use shared::{Options, Shared};
 pub use system::{CPUS, MEMORY_BYTES, USER};
-pub use unimplemented::{Rejection, Unimplemented};
+pub use unimplemented::Unimplemented;
 pub use waiting::ThreadStack;
 
 use crate::disk::{InodeId, Time};

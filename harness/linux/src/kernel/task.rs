@@ -385,9 +385,6 @@ impl Task {
 
     /// Ends the process of this thread.
     pub(super) fn exit_process(&self, status: Status) {
-        if matches!(status, Status::Code(1..)) {
-            self.note_error_exit();
-        }
         if self.thread.handled_fault.get() != 0 && status != Status::Code(0) {
             self.record_backtrace();
             self.kernel

@@ -123,7 +123,7 @@ impl Task {
         socket.local.replace(Address::Inet(from));
         let there = match to.ip() {
             IpAddr::V4(ip) if !kernel.is_local(to.ip()) => {
-                kernel.connections().has_used_network = true;
+                machine.note_peer(ip);
                 from.set_ip(machine.ip.into());
                 machine.neighbour(ip)
             }
@@ -134,7 +134,6 @@ impl Task {
             return fail(Errno::ENETUNREACH);
         };
         let flow = machine.shared.new_flow(machine.site(from), there.site(to));
-        machine.activity.borrow_mut().has_addressed_neighbour |= !flow.is_local();
         machine.shared.trace_request(&flow, TraceKind::Dial, 0);
         let tcp = ControlBlock::open(machine, flow, socket, None);
         tcp.attach(socket);

@@ -419,7 +419,6 @@ impl Machine {
                 Some((_, listener)) if !listener.can_admit() => return,
                 Some((kernel, listener)) => {
                     block.attach(&listener.admit(&kernel, Address::Inet(flow.here.address)));
-                    kernel.connections().has_used_network |= !flow.is_local();
                 }
                 None => block.reset(),
             }

@@ -1,5 +1,5 @@
 //! Records the requests that fail only because the simulator lacks a feature of Linux. Most programs
-//! fall back to something else, but one that does not must not simply be blamed.
+//! fall back to something else, but a failure lists them in case one does not.
 
 use super::task::Task;
 use super::{Result, fail};
@@ -9,9 +9,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The number of different requests that are kept for each program.
 const REQUESTS_MAX: usize = 64;
-/// Within this many system calls, shells pass on the exit of a command. Starting another program
-/// takes more.
-const PASSING_CALLS_MAX: u64 = 16;
 
 /// The rejected requests of each program, the latest first.
 #[derive(Default, Serialize, Deserialize)]
@@ -42,65 +39,20 @@ impl Unimplemented {
     }
 }
 
-/// A rejected request, which may be the reason why a command fails.
-pub struct Rejection {
-    pub program: String,
-    pub request: String,
-    errno: Errno,
-    /// The machine's number of system calls at the time.
-    calls: u64,
-    /// Whether the next system call on the machine was an exit with an error.
-    precedes_exit: bool,
-}
-
-impl Rejection {
-    /// Returns whether the program has given up because of the rejection. `message` is the error
-    /// that it has printed, and `calls` the machine's number of system calls now.
-    pub fn explains(&self, message: &str, calls: u64) -> bool {
-        // A script may probe for a feature, continue without it, and fail for another reason.
-        let ends_silently =
-            self.precedes_exit && message.is_empty() && calls - self.calls <= PASSING_CALLS_MAX;
-        let message = message.to_lowercase();
-        let mentions = |text: &str| message.contains(&text.to_lowercase());
-        let mentions_errno = mentions(self.errno.desc())
-            || mentions(&format!("errno {}", self.errno as i32))
-            || mentions(&format!("{:?}", self.errno));
-        let call = self.request.split(['(', ' ']).next().unwrap_or_default();
-        ends_silently
-            || match self.errno {
-                // Bugs cause these errors too.
-                Errno::EINVAL | Errno::EPERM => mentions_errno && mentions(call),
-                Errno::EOPNOTSUPP => mentions_errno || mentions("operation not supported"),
-                _ => mentions_errno,
-            }
-    }
-}
-
 impl Task {
     pub(super) fn note_unimplemented(&self, request: impl ToString) {
+        self.kernel
+            .machine
+            .activity
+            .borrow_mut()
+            .has_rejected_request = true;
         (self.kernel.machine.unimplemented()).add(self.process.name(), request.to_string());
     }
 
     /// Fails as a kernel without the feature would.
     pub(super) fn reject<T>(&self, request: impl ToString, errno: Errno) -> Result<T> {
-        let machine = &self.kernel.machine;
-        machine.diagnostics.borrow_mut().rejection = Some(Rejection {
-            program: self.process.name(),
-            request: request.to_string(),
-            errno,
-            calls: machine.activity().calls,
-            precedes_exit: false,
-        });
         self.note_unimplemented(request);
         fail(errno)
-    }
-
-    /// Records that the process exits with an error.
-    pub(super) fn note_error_exit(&self) {
-        let machine = &self.kernel.machine;
-        if let Some(rejection) = &mut machine.diagnostics.borrow_mut().rejection {
-            rejection.precedes_exit |= machine.activity().calls == rejection.calls + 1;
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Applies the faults of the nemesis to machines. Route and clock faults are passed to the
 //! simulated world (`harness/world`), as for any other system under test.
 
+use super::disruptions::{Disruption, Disruptions};
 use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
 use crate::spec::system::SystemSpec;
@@ -23,6 +24,10 @@ use std::sync::Arc;
 /// The maximum free space that remains when a `disk-full` fault begins.
 const SPARE_BYTES_MAX: u64 = 2048;
 
+fn index_of(server: u16) -> usize {
+    usize::from(server) - 1
+}
+
 #[derive(Clone)]
 struct Servers {
     machines: Vec<Rc<Machine>>,
@@ -31,7 +36,7 @@ struct Servers {
 
 impl Servers {
     fn get(&self, server: u16) -> &Machine {
-        &self.machines[usize::from(server) - 1]
+        &self.machines[index_of(server)]
     }
 }
 
@@ -55,6 +60,7 @@ pub struct ActionRequest {
 pub struct Injector {
     /// The action in progress.
     pub action: Option<ActionRequest>,
+    pub disruptions: Disruptions,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
     may_lose_power: bool,
@@ -85,6 +91,7 @@ impl Injector {
         };
         Injector {
             action: None,
+            disruptions: Disruptions::default(),
             world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
             servers,
             may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
@@ -93,6 +100,35 @@ impl Injector {
             minority: spec.minority(),
             recorder,
         }
+    }
+
+    fn record(&mut self, disruption: Disruption, on: bool) {
+        self.disruptions
+            .set(disruption, on, self.servers.machines[0].true_ns());
+    }
+
+    fn record_instant(&mut self, disruption: Disruption) {
+        self.record(disruption, true);
+        self.record(disruption, false);
+    }
+
+    fn record_condition(&mut self, condition: Condition, on: bool) {
+        let disruption = match condition {
+            Condition::Partitioned(from, to) => self.partition(from, to),
+            Condition::Clogged(from, to) => Disruption::Partition(index_of(from), index_of(to)),
+            Condition::Paused(server) => Disruption::Pause(index_of(server)),
+            Condition::DiskStuck(server) => Disruption::StuckDisk(index_of(server)),
+            _ => return,
+        };
+        self.record(disruption, on);
+    }
+
+    fn partition(&self, from: Endpoint, to: Endpoint) -> Disruption {
+        let index = |end| match end {
+            Endpoint::Server(server) => index_of(server),
+            Endpoint::Client(number) => self.servers.machines.len() + number as usize,
+        };
+        Disruption::Partition(index(from), index(to))
     }
 
     /// Saves the disk of a machine, if the run is being exported.
@@ -164,6 +200,7 @@ impl FaultInjector for Injector {
     }
 
     fn set(&mut self, condition: Condition, on: bool) {
+        self.record_condition(condition, on);
         match condition {
             Condition::DiskFull(server) => {
                 let machine = self.servers.get(server);
@@ -217,6 +254,7 @@ impl FaultInjector for Injector {
     }
 
     fn break_connections(&mut self, server: u16) {
+        self.record_instant(Disruption::Disconnection(index_of(server)));
         let machine = self.servers.get(server);
         for other in self.world.others(server) {
             machine.shared().break_connections(machine.host, other);
@@ -224,11 +262,15 @@ impl FaultInjector for Injector {
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
+        self.record_instant(self.partition(end, other));
         let shared = self.servers.machines[0].shared();
         shared.make_half_open(self.world.node(end), self.world.node(other));
     }
 
     fn kill(&mut self, server: u16, mode: KillMode, random: u64) {
+        // A server that is down can still lose power, and one start ends both faults.
+        self.record(Disruption::Downtime(index_of(server)), false);
+        self.record(Disruption::Downtime(index_of(server)), true);
         let machine = self.servers.get(server);
         let occasion = match machine.kernel() {
             _ if mode == KillMode::PowerLoss => Occasion::PowerCut,
@@ -259,6 +301,7 @@ impl FaultInjector for Injector {
     }
 
     fn start(&mut self, server: u16) {
+        self.record(Disruption::Downtime(index_of(server)), false);
         self.world.start(server);
     }
 

@@ -1,7 +1,9 @@
 //! The faults of one run. The nemesis decides when each begins and ends, and the injector applies it.
 
+mod disruptions;
 mod injector;
 
+pub use disruptions::{Disruption, Disruptions};
 pub use injector::ActionRequest;
 
 use crate::run::crash_points::CrashPoints;
@@ -89,6 +91,10 @@ impl Faults {
 
     pub fn set_in_effect(&mut self, are_in_effect: bool) {
         self.are_in_effect = are_in_effect;
+    }
+
+    pub fn disruptions(&self) -> &Disruptions {
+        &self.injector.disruptions
     }
 
     pub fn counts(&self) -> FaultCounts {

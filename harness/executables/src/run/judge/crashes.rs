@@ -1,158 +1,210 @@
-//! Decides whether the exit of a process is a crash of its server, and whether a fault excuses it.
+//! Decides whether the exit of a process is a crash of its server.
+//!
+//! An exit that was not requested is a crash, unless a recorded fact excuses it. The output of the
+//! server can name the failure and rule out excuses, but never provides one.
 
+use super::causes::Circumstances;
+use super::evidence::failure_with_symptom;
 use crate::run::job::Exit;
-use crate::run::judge::evidence::{command_failure, failure_with_symptom};
-use crate::run::output::{Ending, Exception, ExceptionKind};
+use crate::run::output::Ending;
 use crate::run::properties::SERVER_CRASHED;
 use crate::run::supervisor::Member;
-use crate::spec::machine::Role;
-use gamekeeper_io::time::NS_PER_MS;
+use crate::spec::start::FirstStart;
+use crate::spec::stops::StopCause;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::kernel::Status;
-use gamekeeper_reports::rundir::{Evidence, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Symptom, Verdict};
 
-/// For this long, a connection failure excuses an exception that does not report one, such as an
-/// error in parsing a truncated response.
-const CONNECTION_EXCUSE_NS: u64 = 2_000 * NS_PER_MS;
+/// How a process has stopped, which decides what can excuse it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Manner {
+    /// An exit with any code.
+    Exit,
+    /// An exit after the report of an uncaught exception.
+    Exception,
+    /// Like [`Manner::Exception`], for an assertion error or an accident such as a `KeyError`.
+    ProgrammingError,
+    /// A panic or an abort, which includes a failed assertion in C.
+    Panic,
+    /// A signal such as `SIGPIPE`.
+    Signal,
+    MemoryError,
+}
 
-/// The description of a stop that is excused, if there is one, or else the verdict on a crash.
-type Finding = Result<Option<String>, Verdict>;
+impl Manner {
+    /// Returns the causes that could excuse such a stop now, the most specific first.
+    fn causes(self, member: &Member, now: Circumstances) -> impl Iterator<Item = StopCause> {
+        let is_exit = matches!(self, Manner::Exit | Manner::Exception);
+        let causes = [
+            StopCause::DiskError,
+            StopCause::ConnectionFailure,
+            StopCause::Anything,
+        ];
+        causes.into_iter().filter(move |cause| match cause {
+            StopCause::DiskError => self.is_deliberate() && now.has_disk_error(member),
+            StopCause::ConnectionFailure => is_exit && now.has_connection_failure(member),
+            StopCause::Anything => self.is_deliberate() || self == Manner::Signal,
+        })
+    }
+
+    fn is_deliberate(self) -> bool {
+        matches!(self, Manner::Exit | Manner::Exception | Manner::Panic)
+    }
+
+    /// Why any process on the machine may stop in this manner now, if it may.
+    pub(super) fn excuse(self, member: &Member, now: Circumstances) -> Option<&'static str> {
+        let accepted = member.spec.stop_causes();
+        match self.causes(member, now).find(|it| accepted.contains(it)) {
+            Some(StopCause::DiskError) => Some("after a disk fault"),
+            Some(StopCause::ConnectionFailure) => Some("after a connection failure"),
+            Some(StopCause::Anything) => Some("as `stops_after` allows"),
+            None => (self.is_deliberate() && member.has_corrupt_files())
+                .then_some("after file corruption"),
+        }
+    }
+
+    /// Names the narrowest setting that would declare such a stop as intended, if there is one.
+    pub(super) fn remedy(self, server: &Member, now: Circumstances) -> Option<String> {
+        let causes = match self.causes(server, now).next()? {
+            StopCause::Anything => vec![StopCause::Anything],
+            cause => [server.spec.stop_causes(), &[cause]].concat(),
+        };
+        let names = Vec::from_iter(causes.iter().map(StopCause::to_string));
+        Some(format!(
+            "if this stop is intended, set `stops_after = {names:?}` in the [[server]] section, or that list in `x-sim.services.NAME`"
+        ))
+    }
+}
+
+/// The end of a process that needs an excuse.
+pub(super) struct Stop {
+    pub(super) manner: Manner,
+    pub(super) what: Evidence,
+    /// Set if the report of an exception identifies the failure.
+    symptom: Option<Symptom>,
+}
+
+impl Stop {
+    fn new(manner: Manner, what: Evidence) -> Stop {
+        Stop {
+            manner,
+            what,
+            symptom: None,
+        }
+    }
+
+    /// Why the server may stop like this, if it may.
+    pub(super) fn excuse(
+        &self,
+        spec: &SystemSpec,
+        server: &Member,
+        exit: &Exit,
+        now: Circumstances,
+    ) -> Option<&'static str> {
+        let is_starting = is_starting(spec, server, exit, now);
+        self.manner
+            .excuse(server, now)
+            .or_else(|| match self.manner {
+                Manner::Signal | Manner::MemoryError => None,
+                // Many programs wait for a dependency by panicking until it is up.
+                _ if server.policy_restarts(true) == Some(true) => {
+                    Some("in its first start, with `restart`")
+                }
+                Manner::Exit | Manner::Exception if server.intends(exit) => Some("with `restart`"),
+                // Raising an exception is a common way to leave the main loop from a signal handler.
+                Manner::Exception if server.is_terminating() => Some("after SIGTERM"),
+                Manner::Exception if !now.has_connection_failure(server) => None,
+                Manner::Exit | Manner::Exception => is_starting.then_some("in its first start"),
+                Manner::Panic | Manner::ProgrammingError => None,
+            })
+    }
+
+    pub(super) fn into_verdict(self, server: &Member) -> Verdict {
+        failure_with_symptom(
+            server,
+            &server.output,
+            SERVER_CRASHED,
+            self.what,
+            self.symptom,
+        )
+    }
+}
+
+/// True if the exit belongs to the first start, in which the supervisor limits the attempts.
+fn is_starting(spec: &SystemSpec, server: &Member, exit: &Exit, now: Circumstances) -> bool {
+    if now.faults.have_begun() {
+        server.is_in_first_start && server.spec.has_restart_policy()
+    } else if server.is_in_first_start {
+        server.has_just_launched() || exit.is_success()
+    } else {
+        server.has_just_launched() && !awaits_servers(spec)
+    }
+}
+
+/// True if the first start of the system lasts until its servers are up.
+pub(super) fn awaits_servers(spec: &SystemSpec) -> bool {
+    spec.first_start != FirstStart::Declared || spec.ready.is_some()
+}
 
 /// What the exits of a server's processes have shown since its start.
 #[derive(Clone, Default)]
 pub(super) struct CrashDetector {
     /// The latest process that was killed by a signal, with that signal.
     signalled: Option<(Evidence, i32)>,
-    has_panicked: bool,
 }
 
 impl CrashDetector {
-    /// True if a panic or an exception has been excused.
-    pub(super) fn has_panicked(&self) -> bool {
-        self.has_panicked
-    }
-
-    /// Looks for a fatal signal, a runtime error or a panic.
-    pub(super) fn examine_status(&mut self, server: &Member, exit: &Exit) -> Finding {
-        let status = exit.status;
+    /// Returns the stop that an exit amounts to, unless it is requested or that of a mere child.
+    pub(super) fn examine(&mut self, server: &Member, exit: &Exit) -> Option<Stop> {
         let what = exit.describe();
         let has_ended = server.ends_with(exit);
-        let is_expected = server.is_terminating();
-        let ending = server.output.ending(status, has_ended);
-        if let (Status::Signal(signal), Ending::Exit) = (status, ending) {
-            self.signalled = Some((what.clone(), signal));
+        match (server.output.ending(exit.status, has_ended), exit.status) {
+            (Ending::Defect, Status::Signal(_)) => {
+                return Some(Stop::new(Manner::MemoryError, what));
+            }
+            (Ending::Defect, _) => {
+                return Some(Stop::new(
+                    Manner::MemoryError,
+                    what.followed_by(" after a runtime error"),
+                ));
+            }
+            (Ending::Panic, _) => {
+                return Some(Stop::new(
+                    Manner::Panic,
+                    what.followed_by(" after a panic or abort"),
+                ));
+            }
+            (Ending::Exit, Status::Signal(signal)) => self.signalled = Some((what, signal)),
+            (Ending::Exit, _) => {}
         }
-        // A shell exits with 128 plus the signal that has killed its command.
-        let is_cause = |(_, signal): &(Evidence, i32)| {
-            let is_passed_on =
-                matches!(status, Status::Code(code) if i32::from(code) == 128 + signal);
-            has_ended && !is_expected && (status == Status::Signal(*signal) || is_passed_on)
-        };
-        let crash = match (ending, panic_excuse(server)) {
-            (Ending::Exit, _) => self
-                .signalled
-                .clone()
-                .filter(is_cause)
-                .map(|(cause, _)| cause),
-            (Ending::Defect, _) if matches!(status, Status::Signal(_)) => Some(what.clone()),
-            (Ending::Defect, _) => Some(what.followed_by(" after a runtime error")),
-            (Ending::Panic, None) => {
-                Some(what.followed_by(" after a panic or abort (see `allow_panics`)"))
-            }
-            (Ending::Panic, Some(excuse)) => {
-                self.has_panicked = true;
-                return Ok(Some(format!("{what} {excuse}")));
-            }
-        };
-        crash.map_or(Ok(None), |what| {
-            Err(command_failure(server, SERVER_CRASHED, what))
-        })
+        has_ended.then(|| self.examine_end(server, exit))?
     }
 
-    /// Looks for an uncaught exception that has ended the server with this exit.
-    pub(super) fn examine_exception(
-        &mut self,
-        server: &Member,
-        exit: &Exit,
-        members: &[Member],
-    ) -> Finding {
-        let Some(exception) = server
-            .output
-            .fatal_exception(server.now_ns(), server.is_terminating())
-        else {
-            return Ok(None);
+    fn examine_end(&self, server: &Member, exit: &Exit) -> Option<Stop> {
+        let is_requested = server.is_terminating();
+        let fatal_signal = match exit.status {
+            Status::Signal(signal) => signal,
+            // A shell exits with 128 plus the signal that has killed its command.
+            Status::Code(code) => i32::from(code) - 128,
         };
+        if let Some((what, signal)) = &self.signalled
+            && *signal == fatal_signal
+            && !is_requested
+        {
+            return Some(Stop::new(Manner::Signal, what.clone()));
+        }
         let what = exit.describe();
-        let Some(excuse) = panic_excuse(server).or(exception_excuse(server, &exception, members))
-        else {
-            let what = what.followed_by(" after an uncaught exception (see `allow_panics`)");
-            return Err(failure_with_symptom(
-                server,
-                &server.output,
-                SERVER_CRASHED,
-                what,
-                exception.symptom,
-            ));
-        };
-        self.has_panicked = true;
-        Ok(Some(format!("{what} on an uncaught exception {excuse}")))
-    }
-}
-
-/// Why the server may panic now, if it may.
-pub(super) fn panic_excuse(server: &Member) -> Option<&'static str> {
-    if server.machine.diagnostics().has_seen_disk_fault {
-        Some("after a disk fault")
-    } else if server.has_corrupt_files() {
-        Some("after file corruption")
-    } else if server.policy_restarts(true) == Some(true) {
-        // Many programs wait for a dependency by panicking until it is up.
-        Some("in its first start, with `restart`")
-    } else {
-        server.spec.allow_panics.then_some("with `allow_panics`")
-    }
-}
-
-fn exception_excuse(
-    server: &Member,
-    exception: &Exception,
-    members: &[Member],
-) -> Option<&'static str> {
-    let kind = exception.kind;
-    if kind == ExceptionKind::Assertion {
-        return None;
-    }
-    // Raising an exception is a common way to leave the main loop from a signal handler.
-    if server.is_terminating() {
-        return Some("after SIGTERM");
-    }
-    let connections = &server.machine.diagnostics().connections;
-    // Runtimes implement the timeouts of sockets themselves, so the kernel sees no error.
-    let has_timed_out = kind == ExceptionKind::Timeout && connections.has_used_network;
-    let ends_ns = members.iter().filter_map(|peer| {
-        let start = connections.closed_by.get(&peer.machine.ip)?;
-        connections
-            .ends_ns
-            .get(&peer.machine.ip)
-            .filter(|_| has_stopped(peer, *start))
-    });
-    let mut failures_ns = ends_ns.flatten().chain(&connections.failures_ns);
-    let recent_ns = exception.at_ns.saturating_sub(CONNECTION_EXCUSE_NS)..=exception.at_ns;
-    let reports_failure = matches!(kind, ExceptionKind::Connection | ExceptionKind::Timeout);
-    let is_cause = |at_ns| reports_failure || recent_ns.contains(at_ns);
-    (has_timed_out || failures_ns.any(is_cause)).then_some("after a connection failure")
-}
-
-/// Whether the command with this start count has stopped, other than by finishing its work.
-fn has_stopped(peer: &Member, start: u64) -> bool {
-    let machine = &peer.machine;
-    match peer.spec.role {
-        Role::Server => {
-            peer.has_ended
-                || peer.is_terminating()
-                || machine.is_stopping()
-                || machine.starts() != start
+        match server.output.fatal_exception(server.now_ns(), is_requested) {
+            Some(exception) => Some(Stop {
+                manner: match exception.defect {
+                    Some(_) => Manner::ProgrammingError,
+                    None => Manner::Exception,
+                },
+                what: what.followed_by(" after an uncaught exception"),
+                symptom: exception.symptom,
+            }),
+            None if is_requested || server.completes_job(exit) => None,
+            None => Some(Stop::new(Manner::Exit, what)),
         }
-        Role::Client => machine.is_stopping() && !peer.has_ended,
-        Role::Check | Role::Setup | Role::Operator => false,
     }
 }

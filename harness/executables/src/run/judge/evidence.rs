@@ -1,9 +1,8 @@
 //! Builds the verdict of a failure from the output and the stacks of its machine.
 
 use crate::run::output::Transcript;
-use crate::run::properties::{NOT_SIMULATED, TEST_FAILED};
+use crate::run::properties::NOT_SIMULATED;
 use crate::run::supervisor::Member;
-use crate::spec::machine::Role;
 use gamekeeper_linux::kernel::{Backtrace, ThreadStack};
 use gamekeeper_reports::rundir::{Evidence, Symptom, Verdict};
 use syscalls::Sysno;
@@ -34,30 +33,6 @@ pub fn failure_with_symptom(
     let backtrace = &member.machine.diagnostics().backtrace;
     let symptom = symptom
         .unwrap_or_else(|| output.symptom(what.signature(), backtrace.as_ref(), member.now_ns()));
-    // The set-up fails at its timeout, some time after its last attempt.
-    let ended_ns = if member.spec.role == Role::Setup {
-        member.started_ns
-    } else {
-        member.now_ns()
-    };
-    let message = output.last_error(ended_ns);
-    // The words of a test decide nothing, because its sweep has a control run.
-    if (property != TEST_FAILED || message.is_empty())
-        && let Some(rejection) = &member.machine.diagnostics().rejection
-        && rejection.explains(&message, member.machine.activity().calls)
-    {
-        let what = format!(
-            "{} has failed without `{}`",
-            rejection.program, rejection.request
-        );
-        return not_simulated(member, &what);
-    }
-    let omissions = &member.machine.diagnostics().omissions;
-    if property != TEST_FAILED
-        && let Some(what) = omissions.explain(&message, member.machine.activity().calls, ended_ns)
-    {
-        return not_simulated(member, &what);
-    }
     Verdict::with_symptom(property, symptom, quote(member, output, what))
 }
 
@@ -72,6 +47,14 @@ pub fn quote(member: &Member, output: &Transcript, what: Evidence) -> Vec<Eviden
         .into_iter()
         .chain(lines.map(Evidence::from))
         .collect()
+}
+
+/// Appends the way to declare the behaviour as intended, if there is one.
+pub(super) fn with_remedy(mut verdict: Verdict, remedy: Option<String>) -> Verdict {
+    if let Verdict::Invalid { records, .. } = &mut verdict {
+        records.extend(remedy.map(Evidence::from));
+    }
+    verdict
 }
 
 /// The verdict on a program that needs what the simulator lacks.

@@ -1,7 +1,7 @@
 //! Lets a run continue after the failures that `[[known]]` lists, and tells their consequences from
 //! new failures.
 
-use crate::run::output::{Ending, ExceptionKind};
+use crate::run::output::{Defect, Ending};
 use crate::run::properties::{
     ACTION_FAILED, CANNOT_START, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TEST_COMMAND_FAILED,
     TIMEOUT, failed_property,
@@ -175,13 +175,6 @@ impl<'a> KnownFailures<'a> {
     pub(super) fn record_start(&mut self, member: &Member) {
         self.reports[member.index].clear();
     }
-
-    /// True if a known failure has just occurred on this machine.
-    pub(super) fn has_just_hit(&self, member: &Member) -> bool {
-        self.reports[member.index]
-            .values()
-            .any(|it| it.is_recent(member))
-    }
 }
 
 /// Removes the quoted lines that are too old to have announced this exit.
@@ -206,5 +199,5 @@ fn is_accident(verdict: &Verdict) -> bool {
     else {
         return false;
     };
-    ExceptionKind::of(what) == ExceptionKind::Accident
+    Defect::Accident.is_reported_by(what)
 }

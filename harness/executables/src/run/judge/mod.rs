@@ -1,8 +1,11 @@
 //! Decides the verdict of a run. The judge sees the machines, and never starts or stops one.
 
+mod causes;
 mod crashes;
 pub mod evidence;
 mod known;
+
+pub use causes::Circumstances;
 
 use crate::run::assertions::{Assertion, Assertions};
 use crate::run::history::{History, OperationLine};
@@ -17,18 +20,13 @@ use crate::run::supervisor::{Member, Reaction};
 use crate::spec::action::OperatorAction;
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
-use crashes::{CrashDetector, panic_excuse};
-use evidence::{command_failure, failure};
-use gamekeeper_io::time::NS_PER_MS;
+use crashes::{CrashDetector, Manner, awaits_servers};
+use evidence::{command_failure, failure, with_remedy};
 use gamekeeper_linux::kernel::{ProcessName, Status};
-use gamekeeper_reports::rundir::{AssertionKind, Evidence, ExcusedStop, Outcome, Verdict};
+use gamekeeper_reports::rundir::{AssertionKind, Evidence, ExcusedStop, Outcome, Source, Verdict};
 use gamekeeper_tracee::Cpu;
 use known::{KnownFailures, Origin};
 use std::collections::BTreeSet;
-
-/// Before the first fault, an exit counts as a crash only if the server has been up for this long.
-/// A server that fails sooner may merely have started before a server that it depends on.
-const STARTED_NS: u64 = 1_000 * NS_PER_MS;
 
 const SANITIZER_REPORTED: &str = "a sanitizer reported";
 /// Go's runtime detects a deadlock before the simulator can, and exits with this message.
@@ -53,6 +51,9 @@ pub struct Judge<'a> {
     sanitizer: Option<sanitizer::Report>,
     /// By the index of the server.
     crashes: Vec<CrashDetector>,
+    /// The crashes that may be the beginning of a crash loop, each with the index of its server. They
+    /// fail the run at its end, unless `server cannot start` turns out to describe them better.
+    postponed: Vec<(usize, Verdict)>,
     excused: Vec<ExcusedStop>,
     /// What the verdict does not cover.
     notes: BTreeSet<String>,
@@ -73,6 +74,7 @@ impl<'a> Judge<'a> {
             known: KnownFailures::new(spec),
             sanitizer: None,
             crashes: vec![CrashDetector::default(); spec.servers().count()],
+            postponed: Vec::new(),
             excused: Vec::new(),
             notes: BTreeSet::from_iter(spec.notes.iter().cloned()),
             setup_ns: 0,
@@ -83,6 +85,10 @@ impl<'a> Judge<'a> {
 
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    pub fn history_mut(&mut self) -> &mut History {
+        &mut self.history
     }
 
     /// Adds the operations of one write to the history. Fails if they are malformed.
@@ -220,37 +226,55 @@ impl<'a> Judge<'a> {
         !self.excused.is_empty() || self.known.first().is_some()
     }
 
-    /// Fails if the exit of one of a server's processes is a crash that no fault excuses.
+    /// Fails if the exit of one of a server's processes is a crash that is neither excused nor known.
     pub fn examine_server_exit(
         &mut self,
         server: &Member,
         exit: &Exit,
-        members: &[Member],
+        now: Circumstances,
     ) -> Checked {
-        if let Some(what) = self.crashes[server.index].examine_status(server, exit)? {
-            self.excuse_stop(server, what);
+        let Some(mut stop) = self.crashes[server.index].examine(server, exit) else {
+            return Ok(());
+        };
+        if let Some(excuse) = stop.excuse(self.spec, server, exit, now) {
+            self.excuse_stop(server, format!("{} {excuse}", stop.what));
+            return Ok(());
         }
-        if server.ends_with(exit)
-            && let Some(what) =
-                self.crashes[server.index].examine_exception(server, exit, members)?
-        {
-            self.excuse_stop(server, what);
+        let manner = stop.manner;
+        if manner == Manner::Exit {
+            stop.what.text += if now.faults.have_begun() {
+                " without a request to stop"
+            } else {
+                " before the first fault"
+            };
         }
-        Ok(())
+        let Err(verdict) = self.tolerate_exit(server, exit.status, Err(stop.into_verdict(server)))
+        else {
+            return Ok(());
+        };
+        let verdict = with_remedy(verdict, manner.remedy(server, now));
+        let may_be_loop = server.machine.starts() > 1 || server.has_just_launched();
+        if manner == Manner::Exit && may_be_loop {
+            self.postponed.push((server.index, verdict));
+            return Ok(());
+        }
+        Err(verdict)
     }
 
-    /// Examines the exit that has stopped a server before the first fault.
-    pub fn examine_early_stop(&self, server: &Member, exit: &Exit) -> Checked {
-        let uptime_ns = server.now_ns() - server.started_ns;
-        let may_be_waiting = uptime_ns < STARTED_NS || server.policy_restarts(true) == Some(true);
-        if server.fails_with(exit) && !may_be_waiting {
-            let what = exit.describe().followed_by(" before the first fault");
-            return Err(command_failure(server, SERVER_CRASHED, what));
-        }
-        Ok(())
+    /// Forgets the postponed crashes of a server that the verdict on its crash loop covers.
+    fn merge_postponed(&mut self, server: &Member, loop_verdict: &Verdict) {
+        self.postponed.retain(|(index, verdict)| {
+            let mut renamed = verdict.clone();
+            if let Verdict::Invalid { property, .. } = &mut renamed {
+                *property = CANNOT_START.into();
+            }
+            let is_same =
+                renamed.signature() == loop_verdict.signature() || self.spec.is_known(&renamed);
+            *index != server.index || !is_same
+        });
     }
 
-    /// Fails if the supervisor has given up on a server, and otherwise lists an unexpected stop.
+    /// Fails if the supervisor has given up on a server.
     pub fn examine_reaction(
         &mut self,
         server: &Member,
@@ -259,12 +283,7 @@ impl<'a> Judge<'a> {
     ) -> Checked {
         let mut what = exit.describe();
         match reaction {
-            Reaction::AwaitOperator => {}
-            Reaction::Restart if server.is_terminating() => {}
-            // After a panic, this is the same stop, or a shell that passes it on.
-            Reaction::Restart if self.crashes[server.index].has_panicked() => {}
-            Reaction::Restart if self.known.has_just_hit(server) => {}
-            Reaction::Restart => self.excuse_stop(server, format!("{what} and was restarted")),
+            Reaction::AwaitOperator | Reaction::Restart => {}
             Reaction::LeaveCorrupt => self.excuse_stop(
                 server,
                 format!("{what} and stays down after file corruption"),
@@ -279,7 +298,9 @@ impl<'a> Judge<'a> {
             Reaction::GiveUp { exits } => {
                 what.text +=
                     &format!("; the server has exited {exits} times without a fault in effect");
-                return Err(self.cannot_start(server, what));
+                let verdict = self.cannot_start(server, what);
+                self.merge_postponed(server, &verdict);
+                return Err(verdict);
             }
         }
         Ok(())
@@ -295,7 +316,7 @@ impl<'a> Judge<'a> {
         command_failure(server, CANNOT_START, what)
     }
 
-    /// Explains why a service that may be a slow job runs again, which often makes it fail.
+    /// Explains why the exit of a service that may be a slow job needs an excuse.
     pub fn note_late_job(&mut self, server: &Member) {
         let name = server.machine.label();
         self.note(format!("{name} counted as a server, because it exited with 0 only after the stack was up; if it must run only once, list it under `setup` in `x-sim`"));
@@ -337,18 +358,26 @@ impl<'a> Judge<'a> {
     }
 
     /// Examines a process of an operator action. A tool may fail, but like a server it must not crash.
-    pub fn examine_step_exit(&mut self, member: &Member, exit: &Exit) -> Checked {
+    pub fn examine_step_exit(
+        &mut self,
+        member: &Member,
+        exit: &Exit,
+        now: Circumstances,
+    ) -> Checked {
+        let manner = match member.output.ending(exit.status, false) {
+            Ending::Exit => return Ok(()),
+            Ending::Panic => Manner::Panic,
+            Ending::Defect => Manner::MemoryError,
+        };
         let what = exit.process.did(exit.status);
-        match (
-            member.output.ending(exit.status, false),
-            panic_excuse(member),
-        ) {
-            (Ending::Defect, _) | (Ending::Panic, None) => {
-                return Err(command_failure(member, ACTION_FAILED, what));
-            }
-            (Ending::Panic, Some(excuse)) => self.excuse_stop(member, format!("{what} {excuse}")),
-            (Ending::Exit, _) => {}
-        }
+        let Some(excuse) = manner.excuse(member, now) else {
+            let remedy = manner.remedy(member, now).filter(|_| member.is_server());
+            return Err(with_remedy(
+                command_failure(member, ACTION_FAILED, what),
+                remedy,
+            ));
+        };
+        self.excuse_stop(member, format!("{what} {excuse}"));
         Ok(())
     }
 
@@ -429,6 +458,7 @@ impl<'a> Judge<'a> {
         let has_ended_early = checked.is_err();
         outcome.verdict = self.choose_verdict(checked, members);
         outcome.setup_ns = self.setup_ns;
+        outcome.may_be_unsupported = self.may_be_unsupported(&outcome.verdict, members);
         outcome.ops = self.history.ops();
         self.history.is_interrupted |= matches!(outcome.verdict, Verdict::Unknown { .. })
             || has_ended_early && self.spec.is_known(&outcome.verdict);
@@ -452,9 +482,10 @@ impl<'a> Judge<'a> {
         let ending = checked
             .err()
             .filter(|_| !self.spec.is_test || report.is_none());
-        let new = self
-            .known
-            .tolerate_all(report.into_iter().chain(ending).collect());
+        let mut verdicts = Vec::from_iter(report.into_iter().chain(ending));
+        verdicts.extend(self.postponed.drain(..).map(|(_, verdict)| verdict));
+        verdicts.sort_by_key(|it| !matches!(it, Verdict::Invalid { .. }));
+        let new = self.known.tolerate_all(verdicts);
         match (new, self.known.first().cloned()) {
             (Err(Verdict::Unknown { why } | Verdict::Vacuous { why }), Some(known)) => {
                 self.note(format!(
@@ -471,6 +502,37 @@ impl<'a> Judge<'a> {
             }
             (Err(verdict), None) => verdict,
             (Ok(()), known) => known.unwrap_or(Verdict::Valid),
+        }
+    }
+
+    /// True if a program has failed before the system was up, on a machine with a rejected request.
+    fn may_be_unsupported(&self, verdict: &Verdict, members: &[Member]) -> bool {
+        let Verdict::Invalid {
+            property, records, ..
+        } = verdict
+        else {
+            return false;
+        };
+        let mut rejected = members
+            .iter()
+            .filter(|it| it.machine.activity().has_rejected_request);
+        let cited = records
+            .first()
+            .and_then(|it| it.cites.as_ref())
+            .map(|it| &it.source);
+        let is_early = |server: &Member| {
+            // A crash loop can outlast the faults, while the other servers work.
+            let has_served = property != CANNOT_START && self.history.last_success_ns().is_some();
+            server.is_in_first_start
+                || !awaits_servers(self.spec) && server.has_just_launched() && !has_served
+        };
+        match property.as_str() {
+            _ if self.sanitizer.is_some() => false,
+            // The set-up may have been waiting for any machine.
+            SETUP_FAILED => rejected.any(|it| it.is_in_first_start),
+            CANNOT_START | SERVER_CRASHED => rejected
+                .any(|it| Source::of_host(&it.machine.name).as_ref() == cited && is_early(it)),
+            _ => false,
         }
     }
 
@@ -556,7 +618,10 @@ fn completion(action: &OperatorAction) -> String {
 /// Updates the verdict of a run that has ended with the check of its history.
 pub fn check_history(verdict: &mut Verdict, history: &History, spec: &SystemSpec) {
     if *verdict == Verdict::Valid {
-        *verdict = history.check(spec);
+        *verdict = match (history.check(spec), &history.doubt) {
+            (Verdict::Valid, Some(why)) => unknown(why.clone()),
+            (checked, _) => checked,
+        };
     } else if (yields_to_history(verdict) || spec.is_known(verdict))
         && let violation @ Verdict::Invalid { .. } = history.check(spec)
         && !(spec.is_known(&violation) && matches!(verdict, Verdict::Invalid { .. }))

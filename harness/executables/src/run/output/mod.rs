@@ -3,11 +3,12 @@
 //! crash reports that span several lines.
 
 pub mod certificate;
+mod defects;
 pub mod sanitizer;
 mod symptom;
 mod transcript;
 
-pub use symptom::{Exception, ExceptionKind};
+pub use defects::Defect;
 pub use transcript::{Ending, Transcript};
 
 use crate::run::assertions::{Assertion, is_setup_complete};

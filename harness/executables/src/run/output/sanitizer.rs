@@ -16,7 +16,7 @@ const WRITE_BYTES_MAX: usize = 1024;
 /// `AddressSanitizer: heap-use-after-free`.
 pub(super) fn finding(text: &str) -> Option<&str> {
     static FIRST_LINE: LazyLock<Regex> = LazyLock::new(|| {
-        let pattern = r"(?:ERROR|WARNING): (\w+Sanitizer: [\w-]+(?: race)?|DATA RACE)|\.\w+:\d+:\d+: (runtime error: [a-z -]*[a-z])";
+        let pattern = r"(?:ERROR|WARNING): (\w+Sanitizer: [\w-]+(?: race)?|DATA RACE)|\.(?i:[ch](?:pp|xx|\+\+)?|cc|hh|in[cl]|[it]pp|tcc|rs):\d+:\d+: (runtime error: [a-z -]*[a-z])";
         Regex::new(pattern).expect("the pattern is well-formed")
     });
     // Searching for a substring is much faster than the pattern.
@@ -107,6 +107,7 @@ mod tests {
                 "a.c:3:9: runtime error: division by zero",
                 Some("runtime error: division by zero"),
             ),
+            ("rules.lua:3:9: runtime error: division by zero", None),
             ("WARNING: DATA RACE", Some("DATA RACE")),
             ("==7==WARNING: AddressSanitizer failed to allocate", None),
             (

@@ -1,6 +1,7 @@
 //! Interprets the output of a command: the lines that a verdict quotes, and what they reveal about
 //! the end of a process.
 
+use super::defects::{Defect, JAVA_NULL_POINTER};
 use super::symptom::{Exception, Tail};
 use crate::run::history::shortened;
 use gamekeeper_linux::kernel::{Backtrace, Status};
@@ -15,30 +16,6 @@ const STACK_LINES: usize = 12;
 const ERROR_NS: u64 = 1_000_000_000;
 const GO_PANIC: Status = Status::Code(2);
 const RUST_PANIC: Status = Status::Code(101);
-const JAVA_NULL_POINTER: &str = "Exception in thread \"main\" java.lang.NullPointerException";
-/// The beginnings of the lines with which runtimes report a memory error before they panic or abort.
-const MEMORY_ERRORS: [&str; 16] = [
-    // Go
-    "panic: runtime error: ",
-    "[signal SIG",
-    "SIGSEGV: ",
-    "fatal error: concurrent map",
-    // Rust
-    "index out of bounds: ",
-    "null pointer dereference",
-    "fatal runtime error: stack overflow",
-    // The JVM
-    JAVA_NULL_POINTER,
-    "#  SIGSEGV ",
-    // glibc
-    "double free or corruption",
-    "free(): ",
-    "malloc(): ",
-    "realloc(): ",
-    "munmap_chunk(): ",
-    "*** stack smashing detected",
-    "*** buffer overflow detected",
-];
 
 /// How a process has ended, independently of its language.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -112,7 +89,7 @@ impl Transcript {
     pub fn push(&mut self, line: &str, at_ns: u64) {
         self.tail.push(line, at_ns);
         self.panic = announced_exit(line).or(self.panic);
-        self.has_memory_error |= MEMORY_ERRORS.iter().any(|start| line.starts_with(start));
+        self.has_memory_error |= Defect::Memory.is_reported_by(line);
         let text = shortened(line);
         if let Some(severity) = Severity::of(line)
             && self
@@ -147,11 +124,6 @@ impl Transcript {
     /// See [`Tail::fatal_exception`].
     pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<Exception> {
         self.tail.fatal_exception(now_ns, is_requested)
-    }
-
-    /// See [`Tail::last_error`].
-    pub fn last_error(&self, ended_ns: u64) -> String {
-        self.tail.last_error(ended_ns)
     }
 
     /// See [`Tail::symptom`].

@@ -3,6 +3,7 @@
 
 mod faults;
 mod health;
+mod liveness;
 mod readiness;
 mod recovery;
 pub mod setup;
@@ -27,7 +28,8 @@ use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::inputs::Inputs;
 use gamekeeper_reports::rundir::{Evidence, Verdict};
 use gamekeeper_runner::Run;
-use recovery::{Recovery, may_be_unavailable};
+use liveness::{Liveness, may_be_unavailable};
+use recovery::Recovery;
 use startup::Startup;
 
 pub struct Finished {
@@ -66,6 +68,18 @@ async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>
         .await?;
     startup.finish(conductor).await?;
     finish_action(conductor).await?;
+    let liveness = Liveness::new(conductor, conductor.now_ns());
+    recover_and_check(conductor, &liveness, setup_ns).await?;
+    liveness.conclude(conductor);
+    Ok(())
+}
+
+/// Runs all that follows the faults.
+async fn recover_and_check(
+    conductor: &mut Conductor<'_>,
+    liveness: &Liveness,
+    setup_ns: u64,
+) -> Checked {
     // Corruption can keep an action from ending or a majority from starting. No check could pass then.
     if conductor.operator.is_busy() {
         return Ok(());
@@ -76,11 +90,16 @@ async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>
     }
     templates::finish(conductor).await?;
     finish_clients(conductor, setup_ns).await?;
+    liveness.await_late_kinds(conductor).await?;
+    for client in conductor.supervisor.with_role(Role::Client) {
+        conductor.supervisor.stop_machine(client.index);
+    }
     for check in conductor.supervisor.with_role(Role::Check) {
         check.machine.log(format_args!("starts the final check"));
         conductor.supervisor.start_machine(check.index);
     }
-    wait_for(conductor, |member| member.spec.role == Role::Check).await
+    wait_for(conductor, |member| member.spec.role == Role::Check).await?;
+    liveness.await_late_kinds(conductor).await
 }
 
 /// Runs until the operator action in progress has ended.
@@ -93,7 +112,7 @@ async fn finish_action(conductor: &mut Conductor<'_>) -> Checked {
     conductor.operator.check_finished(&conductor.supervisor)
 }
 
-/// Waits for the clients that have `wait`, and kills the others.
+/// Waits for the clients that have `wait`.
 async fn finish_clients(conductor: &mut Conductor<'_>, setup_ns: u64) -> Checked {
     let phases = conductor.scenario.phases;
     // A site fault ends the fault phase early, but a client may work until its planned end.
@@ -103,11 +122,7 @@ async fn finish_clients(conductor: &mut Conductor<'_>, setup_ns: u64) -> Checked
     conductor
         .run_until(planned_ns, |it| !it.members().iter().any(is_working))
         .await?;
-    wait_for(conductor, |member| member.spec.wait).await?;
-    for client in conductor.supervisor.with_role(Role::Client) {
-        conductor.supervisor.stop_machine(client.index);
-    }
-    Ok(())
+    wait_for(conductor, |member| member.spec.wait).await
 }
 
 /// Runs until the commands of the selected machines have ended.

@@ -6,12 +6,16 @@ use crate::run::recorded_setup::Entry;
 use crate::spec::command::Command;
 use crate::spec::machine::{MachineSpec, Role};
 use crate::spec::start::RestartPolicy;
+use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_linux::disk::Disk;
 use gamekeeper_linux::kernel::Machine;
 use gamekeeper_reports::rundir::{Citation, Evidence, Source};
 use regex_lite::Regex;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+
+/// A server that exits sooner may merely have started before a server that it depends on.
+const STARTED_NS: u64 = NS_PER_S;
 
 /// Whether a machine runs its command when it is up.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,6 +38,12 @@ pub struct Member {
     pub service: Service,
     /// When the command was last started, or when the faults ended if that was later.
     pub started_ns: u64,
+    /// When the command was last started.
+    pub launched_ns: u64,
+    /// True until the first start of the whole system has ended.
+    pub is_in_first_start: bool,
+    /// Whether the server's latest stop in this phase was an intended one, after it had started.
+    pub has_recycled: bool,
     /// Whether the command has ended since it was last started.
     pub has_ended: bool,
     /// Whether the supervisor has given up on the server. A run survives that if it is a known failure.
@@ -115,6 +125,16 @@ impl Member {
     /// have left a daemon running.
     pub fn ends_with(&self, exit: &Exit) -> bool {
         !self.has_ended && (exit.is_last || self.fails_with(exit))
+    }
+
+    /// True if the command was started too recently to count as running.
+    pub fn has_just_launched(&self) -> bool {
+        self.now_ns() - self.launched_ns < STARTED_NS
+    }
+
+    /// True for an exit with 0 under a restart policy, as of a worker that limits its lifetime.
+    pub fn intends(&self, exit: &Exit) -> bool {
+        exit.is_success() && self.spec.has_restart_policy()
     }
 
     /// Whether the restart policy restarts the command after an exit, or `None` if none applies.

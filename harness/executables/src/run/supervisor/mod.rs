@@ -18,7 +18,6 @@ use crate::run::scenario::Settings;
 use crate::spec::command::Command;
 use crate::spec::image::install_text;
 use crate::spec::machine::Role;
-use crate::spec::start::RestartPolicy;
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::scenario::Scenario;
@@ -148,6 +147,7 @@ impl Supervisor {
         self.start_command(boot, history)?;
         let member = &mut self.members[index];
         member.started_ns = member.now_ns();
+        member.launched_ns = member.now_ns();
         member.has_ended = false;
         member.is_abandoned = false;
         member.prepared = None;
@@ -218,6 +218,7 @@ impl Supervisor {
         disk.sync_all(member.now_ns());
         member.set_up_disk = Rc::downgrade(&disk);
         member.started_ns = member.now_ns();
+        member.launched_ns = member.now_ns();
         member.output = Transcript::default();
         member.start(Job::Main, &member.spec.main_command())
     }
@@ -239,7 +240,10 @@ impl Supervisor {
         if !is_expected {
             member.failed_after_ns = uptime_ns;
         }
-        let is_isolated = is_expected || has_faults && uptime_ns >= STABLE_NS;
+        member.has_recycled =
+            member.intends(exit) && !member.is_in_first_start && !member.has_just_launched();
+        let is_isolated =
+            is_expected || member.has_recycled || has_faults && uptime_ns >= STABLE_NS;
         member.exits = if is_isolated { 0 } else { member.exits + 1 };
         member.has_ended = true;
         member.has_exited_cleanly = exit.is_success();
@@ -249,7 +253,7 @@ impl Supervisor {
             return Reaction::AwaitOperator;
         }
         let exits = member.exits;
-        let exits_max = if member.spec.start.restart != RestartPolicy::No {
+        let exits_max = if member.spec.has_restart_policy() {
             PATIENT_EXITS_MAX
         } else {
             EXITS_MAX
@@ -294,6 +298,7 @@ impl Supervisor {
         self.end_restart_policies();
         for member in &mut self.members {
             member.may_be_job = false;
+            member.is_in_first_start = false;
         }
     }
 
@@ -302,6 +307,7 @@ impl Supervisor {
         for member in &mut self.members {
             member.exits = 0;
             member.started_ns = member.now_ns();
+            member.has_recycled = false;
         }
     }
 

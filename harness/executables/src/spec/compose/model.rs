@@ -2,6 +2,7 @@
 //!
 //! Every struct collects its other keys, so that [`super::keys`] can list or reject each of them.
 
+use crate::spec::stops::{StopCause, reject_allow_panics};
 use crate::spec::wiring::Condition;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -51,7 +52,9 @@ pub(super) struct Extension {
 pub(super) struct ServiceExtension {
     pub(super) faults: Option<bool>,
     pub(super) leader: Option<String>,
-    pub(super) allow_panics: bool,
+    pub(super) stops_after: Option<Vec<StopCause>>,
+    #[serde(rename = "allow_panics", deserialize_with = "reject_allow_panics")]
+    _allow_panics: (),
     pub(super) wait: bool,
 }
 

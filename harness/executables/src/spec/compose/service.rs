@@ -35,7 +35,7 @@ pub(super) fn create_nodes(
         env: environment(service, unused),
         data: service.image.directories().collect(),
         leader: extension.leader.clone(),
-        allow_panics: extension.allow_panics,
+        stops_after: extension.stops_after.clone(),
         ..MachineSpec::default()
     };
     if let Some(directory) = spec.working_dir.clone() {
@@ -64,7 +64,7 @@ pub(super) fn create_nodes(
 fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
     let role = service.role;
     let has_server_keys =
-        service.extension.faults.is_some() || node.leader.is_some() || node.allow_panics;
+        service.extension.faults.is_some() || node.leader.is_some() || node.stops_after.is_some();
     let hostname = service.spec.hostname.as_deref().unwrap_or_default();
     let is_script = matches!(node.health, Some(Command::Shell(_)));
     let has_shell = node
@@ -80,7 +80,7 @@ fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
     } else if is_script && !has_shell {
         Err("the image has no /bin/sh; write the health check as [CMD, PROGRAM, ARGUMENT…]".into())
     } else if has_server_keys && role != Role::Server {
-        Err("`x-sim`: `faults`, `leader` and `allow_panics` apply only to servers".into())
+        Err("`x-sim`: `faults`, `leader` and `stops_after` apply only to servers".into())
     } else if node.wait && role != Role::Client {
         Err("`x-sim`: `wait` applies only to clients".into())
     } else if let Err(error) = node.leader_pattern() {

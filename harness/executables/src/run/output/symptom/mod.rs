@@ -20,7 +20,6 @@ mod runtimes;
 mod tests;
 mod uncaught;
 
-pub use runtimes::ExceptionKind;
 pub use uncaught::Exception;
 
 use gamekeeper_linux::kernel::Backtrace;
@@ -112,28 +111,6 @@ impl Tail {
     /// command was told to stop.
     pub fn fatal_exception(&self, now_ns: u64, is_requested: bool) -> Option<Exception> {
         self.uncaught.fatal(now_ns, is_requested)
-    }
-
-    /// Returns the error with which a command has ended, at `ended_ns` or later, without
-    /// any that it has survived.
-    pub fn last_error(&self, ended_ns: u64) -> String {
-        let lines = Vec::from_iter(
-            self.lines
-                .iter()
-                .filter(|line| line.at_ns + 10 * message::BURST_NS >= ended_ns),
-        );
-        let mut texts = message::candidates(&lines).map(|line| line.text.as_str());
-        match runtimes::last_report(&lines) {
-            // Python names the failed call in the source line before the exception.
-            Some(report) => format!(
-                "{report} {}",
-                texts
-                    .nth(1)
-                    .filter(|text| text.starts_with(' '))
-                    .unwrap_or_default()
-            ),
-            None => texts.next().unwrap_or_default().into(),
-        }
     }
 
     /// Returns the symptom of a command that fails now. `what` says how it has ended.

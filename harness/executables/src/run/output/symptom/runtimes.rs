@@ -3,85 +3,40 @@
 
 use super::Line;
 use super::message::{BURST_NS, candidates};
+use crate::run::output::defects::Defect;
 use gamekeeper_reports::rundir::{Symptom, Wording, normalize};
 
 /// An assertion is often raised in a helper function, so its caller identifies it.
 const ASSERTION_FRAMES: usize = 2;
-
-/// The classes, codes and messages with which runtimes and client libraries report a connection error.
-/// The end of a stream is not among them, because a truncated file is reported in the same words.
-const CONNECTION_ERROR: &str = concat!(
-    r"^[\w.$]*(Connect|Disconnect|BrokenPipe|Socket|ClosedChannel|IncompleteRead|NoRoute)[\w$]*(:|$)",
-    r"|\bE(CONN[A-Z]+|PIPE|NOTCONN|HOSTUNREACH|NETUNREACH)\b|\bUNAVAILABLE\b",
-    r"|(?i:\b(connection|socket)\b.*\b(refused|reset|closed|lost|failed|aborted|broken|terminated|hang up)",
-    r"|(closed|lost|no) (the )?connection|(not|n't|to) (re)?connect|connect call failed|disconnected",
-    r"|broken pipe|is unreachable|no route to host)",
-);
-
-/// The exceptions that a program does not raise in order to stop.
-const ACCIDENTS: [&str; 9] = [
-    "AttributeError",
-    "IndexError",
-    "IndexOutOfBounds",
-    "KeyError",
-    "NameError",
-    "NullPointer",
-    "ReferenceError",
-    "TypeError",
-    "ZeroDivisionError",
-];
-
-/// The classes of exceptions that have different excuses.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ExceptionKind {
-    Other,
-    /// A programming error, whatever its message mentions.
-    Accident,
-    /// A connection was refused, broken or closed.
-    Connection,
-    Timeout,
-    Assertion,
-}
-
-impl ExceptionKind {
-    /// Classifies one exception, given as `Class: message`.
-    pub fn of(what: &str) -> ExceptionKind {
-        let class = what.split_once(": ").map_or(what, |(class, _)| class);
-        if what.contains("AssertionError") {
-            ExceptionKind::Assertion
-        } else if ACCIDENTS.iter().any(|it| class.contains(it)) {
-            ExceptionKind::Accident
-        } else if regex!("ValueError|IllegalArgument|RangeError").is_match(class) {
-            // The message names an argument, as in "timeout must be non-negative".
-            ExceptionKind::Other
-        } else if regex!("(?i)timed? ?out|deadline").is_match(what) {
-            ExceptionKind::Timeout
-        } else if regex!(CONNECTION_ERROR).is_match(what) {
-            ExceptionKind::Connection
-        } else {
-            ExceptionKind::Other
-        }
-    }
-}
 
 /// Removes the margin that Python draws beside an exception group.
 pub(super) fn without_margin(text: &str) -> &str {
     &text[regex!(r"^ +\| ").find(text).map_or(0, |it| it.end())..]
 }
 
-/// Classifies a report by all of its exceptions, which includes causes and the members of a group.
-pub(super) fn classify(report: &[Line]) -> ExceptionKind {
+/// Returns the defect among the exceptions of a report, which include causes and the members of a group.
+pub(super) fn classify(report: &[Line]) -> Option<Defect> {
     let texts = Vec::from_iter(report.iter().map(|line| without_margin(&line.text)));
-    let kinds = (0..texts.len()).filter_map(|start| {
+    let exceptions = (0..texts.len()).filter_map(|start| {
         let rest = &texts[start..];
         let Symptom::Frames { what, .. } =
             python_traceback(rest).or_else(|| java_or_node_exception(rest))?
         else {
             return None;
         };
-        Some(ExceptionKind::of(&what))
+        Some(what)
     });
-    kinds.max().unwrap_or(ExceptionKind::Other)
+    let exceptions = Vec::from_iter(exceptions);
+    if exceptions
+        .iter()
+        .any(|it| Defect::Assertion.is_reported_by(it))
+    {
+        return Some(Defect::Assertion);
+    }
+    // Only the root cause counts, because Node's `fetch` wraps every error in a `TypeError`.
+    Defect::Accident
+        .is_reported_by(exceptions.last()?)
+        .then_some(Defect::Accident)
 }
 
 /// Returns the symptom of the latest report, unless the program has survived it.
@@ -204,7 +159,7 @@ fn java_or_node_exception(lines: &[&str]) -> Option<Symptom> {
     /// Node prints the operands of a failed comparison before the stack.
     const MESSAGE_LINES_MAX: usize = 40;
     let head =
-        regex!(r#"^(?:Exception in thread ".*?" |Caused by: | *\[cause\]: )?([\w.$]*(?:Error|Exception)\b.*)"#)
+        regex!(r#"^(?:Exception in thread ".*?" |Caused by: | *\[?cause\]?: )?([\w.$]*(?:Error|Exception)\b.*)"#)
             .captures(lines[0])?;
     let frame = regex!(r"^\s+at (.*(?:\)|:\d+))");
     let first = lines

@@ -3,8 +3,9 @@
 //! runtime prints. Lines with equal times come from one write.
 
 use super::message::{BURST_NS, candidates};
-use super::runtimes::{self, ExceptionKind};
+use super::runtimes;
 use super::{Line, RECENT_NS};
+use crate::run::output::defects::Defect;
 use gamekeeper_reports::rundir::Symptom;
 use std::collections::VecDeque;
 
@@ -17,9 +18,7 @@ const TRACEBACK: &str = "Traceback (most recent call last):";
 
 /// An exception that has ended a command.
 pub struct Exception {
-    pub kind: ExceptionKind,
-    /// When its report began.
-    pub at_ns: u64,
+    pub defect: Option<Defect>,
     /// `None` if the report has no stack.
     pub symptom: Option<Symptom>,
 }
@@ -148,7 +147,7 @@ impl Report {
         let later = Vec::from_iter(output.iter().filter(|it| it.at_ns > end_ns));
         exit.code == 1
             && exit.at_ns - end_ns <= RECENT_NS
-            && (self.kind() == ExceptionKind::Assertion || candidates(&later).next().is_none())
+            && (self.defect() == Some(Defect::Assertion) || candidates(&later).next().is_none())
     }
 
     fn explains(&self, end: Exit, is_requested: bool) -> bool {
@@ -161,23 +160,8 @@ impl Report {
         }
     }
 
-    fn kind(&self) -> ExceptionKind {
-        let mut kind = runtimes::classify(&self.lines);
-        // Python prints the causes first, each followed by a sentence that links it to the next.
-        let mut before = &self.context[..];
-        while kind == ExceptionKind::Other
-            && let Some(link) = before.iter().rfind(|it| !it.text.is_empty())
-            && link.text.contains("he above exception")
-            && let Some(start) = before.iter().rposition(|it| it.text == TRACEBACK)
-        {
-            kind = match runtimes::classify(&before[start..]) {
-                // The program has handled it.
-                ExceptionKind::Assertion | ExceptionKind::Accident => ExceptionKind::Other,
-                cause => cause,
-            };
-            before = &before[..start];
-        }
-        kind
+    fn defect(&self) -> Option<Defect> {
+        runtimes::classify(&self.lines)
     }
 
     fn symptom(&self) -> Option<Symptom> {
@@ -224,7 +208,7 @@ impl Reports {
         }
     }
 
-    /// Prefers an assertion, which has the fewest excuses, and then the main thread.
+    /// Prefers a defect, which nothing excuses, and then the main thread.
     pub(super) fn fatal(&self, now_ns: u64, is_requested: bool) -> Option<Exception> {
         let end = self.last_exit.filter(|it| now_ns - it.at_ns <= PROMPT_NS)?;
         let end = Exit {
@@ -235,10 +219,9 @@ impl Reports {
             .reports
             .iter()
             .filter(|it| it.is_certain && it.explains(end, is_requested))
-            .max_by_key(|it| (it.kind() == ExceptionKind::Assertion, it.is_main_thread))?;
+            .max_by_key(|it| (it.defect(), it.is_main_thread))?;
         Some(Exception {
-            kind: report.kind(),
-            at_ns: report.lines[0].at_ns,
+            defect: report.defect(),
             symptom: report.symptom(),
         })
     }

@@ -1,0 +1,417 @@
+//! The recovery check: each kind of operation that is invoked or pending after the faults needs an
+//! answer. Without one, the run is `invalid` if the workload has kept trying, and `unknown` if not.
+
+use crate::run::answers::{Attempt, Invocation, Response};
+use crate::run::conductor::Conductor;
+use crate::run::judge::Checked;
+use crate::run::judge::evidence::with_stacks;
+use crate::run::properties::RECOVERY;
+use crate::run::supervisor::Member;
+use crate::spec::machine::Role;
+use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
+use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
+
+/// Fewer operations of a kind may all have failed by chance.
+const ATTEMPTS_MIN: usize = 3;
+/// How often the history is examined while an answer is missing.
+const POLL_NS: u64 = NS_PER_S;
+/// The number of refusals of a kind that one examination judges, because each needs a search.
+const REFUSALS_MAX: usize = 32;
+
+/// The recovery check for one end of the faults.
+pub(super) struct Liveness {
+    healed_ns: u64,
+    limit: Limit,
+}
+
+/// A kind of operation that lacks an answer.
+struct Unanswered<'c> {
+    name: &'c str,
+    answered_ns: Option<u64>,
+    /// In the order of their invocations. Never empty.
+    attempts: Vec<&'c Attempt>,
+}
+
+impl Unanswered<'_> {
+    /// Says what the client can do if the system is not to blame.
+    fn advice(&self) -> String {
+        let has = |response| self.attempts.iter().any(|it| it.response == response);
+        let name = self.name;
+        if has(Response::UnexplainedRefusal) {
+            format!("no possible state of the model explains the refusals of {name}")
+        } else if has(Response::Fail) {
+            format!(
+                "if the system has evaluated and declined a failed {name}, add `\"refused\": true` to its `fail`"
+            )
+        } else {
+            format!(
+                "give each {name} a timeout, and retry it; `recovery_limit_ms = 0` turns this check off"
+            )
+        }
+    }
+}
+
+impl Liveness {
+    pub(super) fn new(conductor: &Conductor, healed_ns: u64) -> Liveness {
+        Liveness {
+            healed_ns,
+            limit: Limit::new(conductor, conductor.supervisor.servers()),
+        }
+    }
+
+    /// Runs until the workload has its answers or has ended, for at most the limit.
+    pub(super) async fn await_recovery(&self, conductor: &mut Conductor<'_>) -> Checked {
+        if is_disabled(conductor) {
+            return Ok(());
+        }
+        // Give the workload time to notice the last faults.
+        let least_ms = conductor
+            .spec
+            .phases
+            .recovery_limit_ms
+            .min(conductor.scenario.phases.recovery_ms);
+        conductor
+            .run_until(self.healed_ns + least_ms * NS_PER_MS, |_| false)
+            .await?;
+        let end_ns = |it: &Conductor| {
+            let is_waiting = self.stalled(it).is_some()
+                || self.deadline_ns(it).is_some()
+                || self.expects_retry(it);
+            is_waiting.then_some(self.healed_ns + self.limit.ns)
+        };
+        self.wait(conductor, end_ns).await?;
+        let recent_ns = self.healed_ns + self.limit.ns / 2;
+        let failures = match self.stalled(conductor) {
+            Some((at_ns, member)) if at_ns >= recent_ns => {
+                vec![self.total_outage(conductor, member)]
+            }
+            _ => self.partial_outages(conductor),
+        };
+        conductor
+            .judge
+            .record_recovery(self.count_answered(conductor) > 0);
+        conductor.judge.known.tolerate_all(failures)
+    }
+
+    /// Gives the kinds that the workload has first invoked after the recovery the same time.
+    pub(super) async fn await_late_kinds(&self, conductor: &mut Conductor<'_>) -> Checked {
+        self.wait(conductor, |it| self.deadline_ns(it)).await?;
+        let failures = self.partial_outages(conductor);
+        conductor.judge.known.tolerate_all(failures)
+    }
+
+    /// Keeps a run that ends with a missing answer from being valid, or says what was not checked.
+    pub(super) fn conclude(&self, conductor: &mut Conductor) {
+        if conductor.judge.history().is_empty() {
+            return;
+        }
+        if let Some(why) = reason_to_skip(conductor) {
+            conductor.judge.note(format!(
+                "the recovery check of each kind of operation was skipped, because {why}"
+            ));
+        } else if let Some(kind) = self.unanswered(conductor).first() {
+            let why = format!(
+                "no {} was answered after the faults, but the workload did not keep trying; {}",
+                kind.name,
+                kind.advice()
+            );
+            conductor.judge.history_mut().doubt = Some(why);
+        }
+    }
+
+    /// Runs until the time that `end_ns` returns, or until it returns none.
+    async fn wait(
+        &self,
+        conductor: &mut Conductor<'_>,
+        end_ns: impl Fn(&Conductor) -> Option<u64>,
+    ) -> Checked {
+        loop {
+            self.judge_refusals(conductor);
+            let now_ns = conductor.now_ns();
+            let Some(end_ns) = end_ns(conductor).filter(|it| *it > now_ns) else {
+                return Ok(());
+            };
+            let answered = self.count_answered(conductor);
+            conductor
+                .run_until(end_ns.min(now_ns + POLL_NS), |it| {
+                    self.count_answered(it) > answered
+                })
+                .await?;
+        }
+    }
+
+    fn count_answered(&self, conductor: &Conductor) -> usize {
+        conductor
+            .judge
+            .history()
+            .answers()
+            .count_answered(self.healed_ns)
+    }
+
+    fn unanswered<'c>(&self, conductor: &'c Conductor) -> Vec<Unanswered<'c>> {
+        let kinds = conductor.judge.history().answers().kinds.iter();
+        let all = kinds.map(|(name, kind)| Unanswered {
+            name,
+            answered_ns: kind.answered_ns,
+            attempts: kind.owed(self.healed_ns, |it| is_live(conductor, it)),
+        });
+        all.filter(|it| !it.attempts.is_empty() && !is_disabled(conductor))
+            .collect()
+    }
+
+    fn judge_refusals(&self, conductor: &mut Conductor) {
+        // An `acquire` in flight would explain the refusal of another, although it is about to be
+        // refused too. A refusal therefore waits for concurrent operations, unless those hang.
+        let in_flight = conductor.judge.history().answers().in_flight();
+        let open =
+            in_flight.filter(|it| is_live(conductor, it) && self.is_recent(conductor, it.at_ns));
+        let first_open = open.map(|it| it.line).min().unwrap_or(usize::MAX);
+        let is_due = |it: &&Attempt| it.response == Response::Refusal && it.line < first_open;
+        let batches = Vec::from_iter(self.unanswered(conductor).into_iter().map(|kind| {
+            let due = kind.attempts.into_iter().rev().filter(is_due);
+            Vec::from_iter(due.take(REFUSALS_MAX).cloned())
+        }));
+        for refusals in batches.into_iter().filter(|it| !it.is_empty()) {
+            conductor
+                .judge
+                .history_mut()
+                .judge_refusals(refusals, conductor.spec);
+        }
+    }
+
+    fn is_recent(&self, conductor: &Conductor, at_ns: u64) -> bool {
+        conductor.now_ns() - at_ns <= self.limit.ns / 2
+    }
+
+    /// When every kind that can still get its missing answer has had the limit for that.
+    fn deadline_ns(&self, conductor: &Conductor) -> Option<u64> {
+        if reason_to_skip(conductor).is_some() {
+            return None;
+        }
+        let is_open = |it: &&Attempt| it.response == Response::Refusal || can_retry(conductor, it);
+        let kinds = self.unanswered(conductor).into_iter();
+        let open = kinds.filter(|kind| kind.attempts.iter().any(is_open));
+        open.map(|kind| kind.attempts[0].call.at_ns.max(self.healed_ns) + self.limit.ns)
+            .max()
+    }
+
+    /// True if the last operation of some kind has failed, so that its client may be backing off.
+    fn expects_retry(&self, conductor: &Conductor) -> bool {
+        let kinds = conductor.judge.history().answers().kinds.values();
+        let mut failed = kinds
+            .filter(|it| !it.has_answer(self.healed_ns))
+            .filter_map(|kind| {
+                let last = kind.attempts.values().next_back()?;
+                (last.response != Response::Refusal && !kind.has_answer(last.call.at_ns))
+                    .then_some(last)
+            });
+        reason_to_skip(conductor).is_none() && failed.any(|it| is_live(conductor, &it.call))
+    }
+
+    /// Returns the [`last_attempt`] of a workload that has no answer at all.
+    fn stalled<'c>(&self, conductor: &'c Conductor) -> Option<(u64, &'c Member)> {
+        last_attempt(conductor)
+            .filter(|_| self.count_answered(conductor) == 0 && !is_disabled(conductor))
+    }
+
+    fn total_outage(&self, conductor: &Conductor, waiting: &Member) -> Verdict {
+        let history = conductor.judge.history();
+        let success = match history.last_success_ns() {
+            Some(at_ns) => format!("the last successful operation began at {}", seconds(at_ns)),
+            None => "no operation has ever succeeded; check the workload with --intensity 0".into(),
+        };
+        let mut records = vec![
+            self.headline("operation"),
+            format!(
+                "the faults ended at {}, and {success}",
+                seconds(self.healed_ns)
+            )
+            .into(),
+        ];
+        let name = waiting.machine.label();
+        if let Some(activity) = history.activity(&waiting.machine.name) {
+            records.push(history.cite(activity.last));
+            if activity.start != waiting.machine.starts() {
+                records.push(format!("{name} has printed no operation since its restart; if its workload has ended, let it read after every start").into());
+            } else if activity.in_flight > 0 && activity.printed_ns < self.healed_ns {
+                records.push(format!("{name} has waited since then").into());
+            }
+        }
+        records.extend(
+            self.unanswered(conductor)
+                .iter()
+                .map(|it| it.advice().into()),
+        );
+        failure(conductor, records, waiting)
+    }
+
+    /// Returns a verdict for each kind that the workload has kept trying without an answer.
+    fn partial_outages(&self, conductor: &Conductor) -> Vec<Verdict> {
+        if reason_to_skip(conductor).is_some() {
+            return Vec::new();
+        }
+        let judge = |kind: &Unanswered| {
+            let count = kind.attempts.len();
+            let mut attempts = kind.attempts.iter();
+            let latest = attempts
+                .rfind(|it| self.is_recent(conductor, it.printed_ns) && can_retry(conductor, it))?;
+            if count < ATTEMPTS_MIN || self.is_recent(conductor, kind.attempts[0].call.at_ns) {
+                return None;
+            }
+            let answered = match kind.answered_ns {
+                Some(at_ns) => format!("the last one with an answer began at {}", seconds(at_ns)),
+                None => "none has ever succeeded".into(),
+            };
+            let healed = seconds(self.healed_ns);
+            let records = vec![
+                self.headline(kind.name),
+                answered.into(),
+                format!("{count} were tried after the faults ended at {healed}").into(),
+                conductor.judge.history().cite(latest.line),
+                kind.advice().into(),
+            ];
+            Some(failure(
+                conductor,
+                records,
+                member_of(conductor, &latest.call),
+            ))
+        };
+        self.unanswered(conductor)
+            .iter()
+            .filter_map(judge)
+            .collect()
+    }
+
+    fn headline(&self, name: &str) -> Evidence {
+        let limit = &self.limit.text;
+        Evidence::from(format!(
+            "no {name} succeeded within {limit} of the last fault"
+        ))
+        .with_cause(format!("no {name} succeeded after the last fault"))
+    }
+}
+
+/// Completes a verdict with the output and the stacks of the machines.
+fn failure(conductor: &Conductor, mut records: Vec<Evidence>, waiting: &Member) -> Verdict {
+    let servers = conductor.supervisor.servers();
+    for member in servers.chain((waiting.spec.role == Role::Client).then_some(waiting)) {
+        let line = member.output.reason(conductor.now_ns());
+        records.extend(
+            line.map(|line| format!("output of {}: {line}", member.machine.label()).into()),
+        );
+    }
+    with_stacks(
+        Verdict::invalid(RECOVERY, records),
+        waiting,
+        conductor.members(),
+    )
+}
+
+fn member_of<'c>(conductor: &'c Conductor, call: &Invocation) -> &'c Member {
+    let mut members = conductor.members().iter();
+    members
+        .find(|it| it.machine.name == call.host)
+        .expect("a machine has printed the operation")
+}
+
+/// True unless the command that has invoked an operation has exited or been restarted.
+fn is_live(conductor: &Conductor, call: &Invocation) -> bool {
+    let member = member_of(conductor, call);
+    !member.has_ended && member.machine.starts() == call.start
+}
+
+fn can_retry(conductor: &Conductor, attempt: &Attempt) -> bool {
+    let member = member_of(conductor, &attempt.call);
+    member.is_server() || member.is_up() && !member.has_ended
+}
+
+/// True if no operation at all needs an answer.
+fn is_disabled(conductor: &Conductor) -> bool {
+    // A workload that has never worked, although there was no fault, is vacuous instead.
+    let is_vacuous =
+        !conductor.faults.have_begun() && conductor.judge.history().last_success_ns().is_none();
+    conductor.spec.phases.recovery_limit_ms == 0 || is_vacuous || may_be_unavailable(conductor)
+}
+
+/// Says why a kind of operation may stay without an answer, if it may.
+fn reason_to_skip(conductor: &Conductor) -> Option<&'static str> {
+    let mut servers = conductor.supervisor.servers();
+    if conductor.spec.phases.recovery_limit_ms == 0 {
+        Some("`recovery_limit_ms` is 0")
+    } else if may_be_unavailable(conductor) {
+        Some("no majority is free of file corruption and known failures")
+    } else if conductor.operator.is_busy() {
+        Some("an action has not ended after file corruption")
+    } else if servers.any(|it| it.has_ended && it.may_stay_down()) {
+        // The only client that tries a kind may depend on that server.
+        Some("a server is down after file corruption or a known failure")
+    } else {
+        None
+    }
+}
+
+/// How long servers may take to recover.
+pub(super) struct Limit {
+    pub(super) ns: u64,
+    /// The duration with the keys that set it.
+    pub(super) text: String,
+}
+
+impl Limit {
+    pub(super) fn new<'m>(
+        conductor: &Conductor,
+        servers: impl Iterator<Item = &'m Member>,
+    ) -> Limit {
+        let limit_ms = conductor.spec.phases.recovery_limit_ms;
+        // The longest period applies to all, because a server may be waiting for any other.
+        let periods = servers.map(|it| it.spec.start.allowance.period_ms);
+        let period_ms = periods.max().unwrap_or(0);
+        let mut text = format!("{limit_ms} ms (`recovery_limit_ms`)");
+        if period_ms > 0 {
+            text += &format!(" plus {period_ms} ms (`start_period`)");
+        }
+        Limit {
+            ns: (limit_ms + period_ms) * NS_PER_MS,
+            text,
+        }
+    }
+}
+
+/// True if file corruption and known failures have hit more servers than a majority can do without.
+pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
+    let lost = conductor
+        .supervisor
+        .servers()
+        .filter(|it| it.may_stay_down());
+    lost.count() > conductor.scenario.cluster.tolerated().into()
+}
+
+/// Returns the time and the machine of the latest attempt, among the machines that still wait
+/// for a success. An operation in flight is an attempt now. A client also attempts by
+/// connecting, because many workloads print an operation only once they are connected.
+fn last_attempt<'c>(conductor: &'c Conductor) -> Option<(u64, &'c Member)> {
+    let attempt = |member: &Member| {
+        let machine = &member.machine;
+        let is_client = member.spec.role == Role::Client;
+        let connected_ns = machine.activity().connected_ns.filter(|_| is_client);
+        match conductor.judge.history().activity(&machine.name) {
+            _ if is_client && member.has_ended => None,
+            // A server that prints the history may hang before it has opened its store.
+            Some(it) if it.start != machine.starts() && member.is_server() => {
+                Some(conductor.now_ns())
+            }
+            Some(it) if it.in_flight > 0 && it.start == machine.starts() => {
+                Some(conductor.now_ns())
+            }
+            Some(it) if it.has_succeeded => connected_ns.filter(|ns| *ns > it.printed_ns),
+            Some(it) => connected_ns.max(Some(it.printed_ns)),
+            None => connected_ns
+                .filter(|_| conductor.spec.model.is_some() && conductor.judge.history().is_empty()),
+        }
+    };
+    let attempts = conductor
+        .members()
+        .iter()
+        .filter_map(|member| Some((attempt(member)?, member)));
+    attempts.max_by_key(|(at_ns, _)| *at_ns)
+}
