@@ -202,8 +202,7 @@ impl Liveness {
             .filter(|it| !it.has_answer(self.healed_ns))
             .filter_map(|kind| {
                 let last = kind.attempts.values().next_back()?;
-                (last.response != Response::Refusal && !kind.has_answer(last.call.at_ns))
-                    .then_some(last)
+                (!kind.has_answer(last.call.at_ns)).then_some(last)
             });
         reason_to_skip(conductor).is_none() && failed.any(|it| is_live(conductor, &it.call))
     }
