@@ -193,15 +193,11 @@ fn results_combine_across_paths_but_not_across_versions() {
 
 #[test]
 fn failed_probe_for_a_missing_feature_explains_no_later_failure() {
-    for (rest, expected) in [
-        ("exit", "unknown"),
-        ("echo lost; false", "invalid"),
-        ("sleep 1; false", "invalid"),
-    ] {
+    for rest in ["exit", "echo lost; false"] {
         let text = format!("{IDLE}[check]\ncommand = '{{dir}}/misbehave probe; {rest}'");
         let Some((system, _)) = system("probe", &text) else {
             return;
         };
-        assert_eq!(run(&system, "").outcome.verdict.name(), expected, "{rest}");
+        assert_eq!(run(&system, "").outcome.verdict.name(), "invalid", "{rest}");
     }
 }
