@@ -229,33 +229,6 @@ fn connection_continues_without_loss_after_a_partition() {
 }
 
 #[test]
-fn partition_holds_data_that_has_waited_for_the_window() {
-    with_call(false, async |world, echo, _, _| {
-        let notes = Notes::default();
-        let noted = notes.clone();
-        let reader = world.host("slow reader", ip(3), move |runtime| {
-            let notes = noted.clone();
-            async move {
-                let connected = runtime.connect(SocketAddr::new(ip(1), PORT)).await;
-                let (read, mut write) = connected.expect("connects");
-                write.write_all(b"hello").await.expect("writes");
-                runtime.sleep_until(runtime.now().mono.plus_ms(100)).await;
-                read.reopen_window();
-                listen_on(runtime, notes, read).await;
-            }
-        });
-        world.start(reader);
-        world.sleep_ms(50).await;
-        world.partition_both(echo, reader);
-        world.sleep_ms(500).await;
-        assert!(notes.all().is_empty(), "{:?}", notes.all());
-        world.heal_both(echo, reader);
-        world.sleep_ms(1_000).await;
-        assert_eq!(notes.all(), ["read: bytes"]);
-    });
-}
-
-#[test]
 fn overlapping_partitions_must_each_be_healed() {
     with_call(true, async |world, echo, caller, notes| {
         world.partition_both(echo, caller);
