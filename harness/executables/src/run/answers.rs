@@ -4,7 +4,7 @@
 //! accepts. The text of an error decides nothing.
 
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of operations of a history.
 #[derive(Default)]
@@ -86,9 +86,8 @@ impl Kind {
         let has_late_answer = self.answer_printed_ns >= Some(healed_ns);
         let is_owed = |it: &&Attempt| match it.response {
             _ if it.call.at_ns >= healed_ns => true,
-            _ if has_late_answer => false,
             Response::Pending => is_live(&it.call),
-            _ => it.printed_ns >= healed_ns,
+            _ => it.printed_ns >= healed_ns && !has_late_answer,
         };
         self.attempts.values().filter(is_owed).collect()
     }
@@ -135,6 +134,15 @@ impl Answers {
 
     pub fn in_flight(&self) -> impl Iterator<Item = &Invocation> {
         self.in_flight.values()
+    }
+
+    /// The lines of the operations whose outcome is unknown.
+    pub fn indeterminate_lines(&self) -> BTreeSet<usize> {
+        let attempts = self.kinds.values().flat_map(|it| it.attempts.values());
+        attempts
+            .filter(|it| matches!(it.response, Response::Pending | Response::Info))
+            .flat_map(|it| [it.call.line, it.line])
+            .collect()
     }
 
     /// Counts the kinds with an answer to an operation that was invoked at `since_ns` or later.

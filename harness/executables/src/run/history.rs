@@ -131,7 +131,8 @@ impl OperationLine {
 /// True if a line has the keys of an operation. In valid JSON, nested keys and values do not count.
 fn resembles_operation(line: &str) -> bool {
     let has_key = |key: &str| {
-        line.contains(&format!("\"{key}\""))
+        // Python prints a dictionary with single quotes.
+        (line.contains(&format!("\"{key}\"")) || line.contains(&format!("'{key}':")))
             && !serde_json::from_str::<Value>(line).is_ok_and(|it| it.get(key).is_none())
     };
     has_key("f") && (has_key("type") || line.contains("\"invoke\""))
@@ -225,6 +226,8 @@ pub struct History {
     processes: BTreeMap<ProcessName, usize>,
     /// The processes with an operation in flight, and the time of its invocation.
     pending: BTreeMap<usize, u64>,
+    /// By process: a line that has the completion of its pending operation behind other text.
+    buried: BTreeMap<usize, String>,
     /// By the name of the machine.
     activity: BTreeMap<String, Activity>,
     last_success_ns: Option<u64>,
@@ -320,6 +323,39 @@ impl History {
         Ok(())
     }
 
+    /// Examines a line that is no operation. If it contains a completion, it is either a harmless copy
+    /// in a log, or the completion itself behind an unterminated line. Only a copy has an original.
+    pub fn record_text(&mut self, host: &str, start: u64, line: &str) {
+        if self.pending.is_empty() || !line.contains("\"f\"") {
+            return;
+        }
+        let events = line.match_indices('{').filter_map(|(at, _)| {
+            Event::deserialize(&mut serde_json::Deserializer::from_str(&line[at..])).ok()
+        });
+        for event in events.filter(|it| it.r#type != Type::Invoke) {
+            let name = ProcessName {
+                host: host.into(),
+                start,
+                printed: event.process.to_string(),
+            };
+            if let Some(process) = self.processes.get(&name)
+                && self.pending.contains_key(process)
+            {
+                self.buried.insert(*process, shortened(line));
+            }
+        }
+    }
+
+    /// Says why a history without a violation is not `valid`, if there is a reason.
+    pub fn reason_to_doubt(&self) -> Option<String> {
+        match self.buried.values().next() {
+            Some(line) => Some(format!(
+                "a result was not checked, because other text precedes it; print it on a line of its own: {line}"
+            )),
+            None => self.doubt.clone(),
+        }
+    }
+
     fn track(&mut self, host: &str, start: u64, time_ns: u64, process: usize, r#type: Type) {
         let before = self.activity(host).filter(|it| it.start == start);
         let mut in_flight = before.map_or(0, |it| it.in_flight);
@@ -328,6 +364,7 @@ impl History {
             in_flight += 1;
         } else {
             in_flight -= 1;
+            self.buried.remove(&process);
             let invoked_ns = self.pending.remove(&process).filter(|_| has_succeeded);
             self.last_success_ns = self.last_success_ns.max(invoked_ns);
         }
@@ -365,30 +402,40 @@ impl History {
     }
 
     /// Lets the checker judge refusals of one kind, until one of them is an answer.
-    pub fn judge_refusals(&mut self, refusals: Vec<Attempt>, spec: &SystemSpec) {
+    /// Returns a note if that answer rests on an indeterminate operation.
+    pub fn judge_refusals(&mut self, refusals: Vec<Attempt>, spec: &SystemSpec) -> Option<String> {
         let settings = checker_settings(spec);
-        let parsed = formats::read(&self.to_json_lines(), &settings);
+        let read = |lines: Vec<u8>| formats::read(&lines, &settings).ok();
+        let judge = |parsed: Option<&Parsed>, call: &Invocation| match parsed {
+            Some(Parsed::Objects(file)) => file
+                .judge_refusal(call.line + 1, &settings.budget)
+                .unwrap_or(Refusal::Unexplained),
+            Some(Parsed::Log(_) | Parsed::Transactions(_)) => Refusal::Accepted,
+            None => Refusal::Unexplained,
+        };
+        let parsed = read(self.to_json_lines());
         for mut attempt in refusals {
-            let refusal = match &parsed {
-                Ok(Parsed::Objects(file)) => file
-                    .judge_refusal(attempt.call.line + 1, &settings.budget)
-                    .unwrap_or(Refusal::Unexplained),
-                Ok(Parsed::Log(_) | Parsed::Transactions(_)) => Refusal::Accepted,
-                Err(_) => Refusal::Unexplained,
-            };
+            let refusal = judge(parsed.as_ref(), &attempt.call);
+            let kind = &attempt.call.kind;
             if refusal == Refusal::Undecided {
-                let kind = &attempt.call.kind;
                 self.doubt = Some(format!(
                     "the checker exceeded its budget on a refused {kind}"
                 ));
             }
             if refusal != Refusal::Unexplained {
+                let unknown = self.answers.indeterminate_lines();
+                let certain =
+                    read(self.select_lines((0..self.len()).filter(|it| !unknown.contains(it))));
+                let is_assumed = judge(certain.as_ref(), &attempt.call) == Refusal::Unexplained;
+                let note = is_assumed.then(|| format!("a refused {kind} counted as an answer, assuming that an operation with an unknown outcome took effect"));
                 attempt.response = Response::Answer;
-                return self.answers.update(attempt);
+                self.answers.update(attempt);
+                return note;
             }
             attempt.response = Response::UnexplainedRefusal;
             self.answers.update(attempt);
         }
+        None
     }
 
     /// True if this machine has begun the final reads or polls of a log.
@@ -475,7 +522,7 @@ impl History {
         verdicts.find(is_new).unwrap_or(verdict)
     }
 
-    /// Returns the history of each key. Empty lines replace the others, to keep the line numbers.
+    /// Returns the history of each key.
     fn split_by_key(&self) -> impl Iterator<Item = Vec<u8>> {
         let mut invoked = BTreeMap::new();
         let mut keys = BTreeMap::<String, Vec<usize>>::new();
@@ -488,17 +535,20 @@ impl History {
                 keys.entry(key.to_string()).or_default().push(index);
             }
         }
-        keys.into_values().map(|indices| {
-            let mut lines = Vec::new();
-            let mut previous = 0;
-            for index in indices {
-                lines.resize(lines.len() + index - previous, b'\n');
-                serde_json::to_writer(&mut lines, &self.events[index])
-                    .expect("an event always serializes");
-                previous = index;
-            }
-            lines
-        })
+        keys.into_values().map(|indices| self.select_lines(indices))
+    }
+
+    /// Returns a part of the history. Empty lines replace the rest, to keep the line numbers.
+    fn select_lines(&self, indices: impl IntoIterator<Item = usize>) -> Vec<u8> {
+        let mut lines = Vec::new();
+        let mut previous = 0;
+        for index in indices {
+            lines.resize(lines.len() + index - previous, b'\n');
+            serde_json::to_writer(&mut lines, &self.events[index])
+                .expect("an event always serializes");
+            previous = index;
+        }
+        lines
     }
 
     fn check_lines(&self, lines: &[u8], spec: &SystemSpec) -> Verdict {

@@ -60,6 +60,18 @@ fn exit_needs_a_recent_fault_of_an_accepted_kind() {
         (CONNECTION, REFUSED, "kill -PIPE $$", CRASHED),
         (
             CONNECTION,
+            REFUSED,
+            "sh -c 'kill -PIPE $$'; exit 1",
+            CRASHED,
+        ),
+        (
+            CONNECTION,
+            REFUSED,
+            "sh -c 'kill $$'; exit 1",
+            "after a connection failure",
+        ),
+        (
+            CONNECTION,
             ":",
             &raise("ConnectionError: timed out"),
             CRASHED,
@@ -125,4 +137,11 @@ fn known_crash_loop_hides_no_other_exit() {
             assert_eq!(outcome.known.is_some(), is_known, "{outcome:?}");
         }
     }
+}
+
+#[test]
+fn connection_failure_needs_a_connection_to_another_machine() {
+    let script = "for ip in 127.0.0.1 8.8.8.8; do bash -c \": </dev/tcp/$ip/9\"; done; exit 1";
+    let plan = "{ at_ms = 0, fault = { kind = 'break-connections', target = 'server 1' } }";
+    expect("exit-local", CONNECTION, plan, script, CRASHED);
 }

@@ -309,6 +309,7 @@ fn leaked_lock_is_no_answer_even_with_overlapping_contenders() {
 #[test]
 fn missing_answer_is_never_valid() {
     const HANG: &str = r#"echo '{"type":"invoke","f":"write","value":1}'"#;
+    const DONE: &str = r#"echo '{"type":"ok","f":"write","value":1}'"#;
     for (table, script, expected) in [
         (
             "[[client]]",
@@ -321,6 +322,26 @@ fn missing_answer_is_never_valid() {
             "[unknown: no write",
         ),
         ("[[client]]", HANG, "[valid"),
+        (
+            "[[client]]",
+            &format!("{HANG}; printf .; {DONE}"),
+            "a line of its own",
+        ),
+        (
+            "[[client]]",
+            &format!("{HANG}; printf 'log: '; {DONE}; sleep 4; {DONE}"),
+            "[valid",
+        ),
+        (
+            "[[client]]",
+            r#"echo "{'type': 'ok', 'f': 'read'}""#,
+            "[invalid: malformed",
+        ),
+        (
+            "[[client]]\ncount = 2",
+            &format!("{HANG}; sleep 4; [ {{id}} = 2 ] && {DONE}; sleep 99"),
+            "[unknown: no write",
+        ),
         (
             "[[client]]",
             "op write 1 info; sleep 9; op write 1 info",
@@ -344,5 +365,25 @@ fn missing_answer_is_never_valid() {
             {table}\ncommand = '''{OP}; {script} '''"
         );
         expect("unanswered", &text, KILL, &[expected]);
+    }
+}
+
+#[test]
+fn slow_operation_explains_a_refusal_only_if_it_stays_indeterminate() {
+    for (delay_s, expected) in [(7, "[invalid: recovery"), (99, "[valid")] {
+        let text = format!(
+            r#"model = 'mutex'
+            {IDLE}[[client]]
+            command = '''{OP}; op acquire null ok; op release null ok; sleep 5
+                while :; do op acquire null fail '' refused; sleep 2; done'''
+            [[client]]
+            command = '''sleep 4; echo '{{"type":"invoke","f":"acquire"}}'; sleep {delay_s}
+                echo '{{"type":"fail","f":"acquire"}}' '''"#
+        );
+        if let Some(run) = expect("slow-contender", &text, KILL, &[expected]) {
+            let mut notes = run.outcome.notes.iter();
+            let has_note = notes.any(|it| it.contains("unknown outcome"));
+            assert_eq!(has_note, expected == "[valid");
+        }
     }
 }

@@ -34,8 +34,8 @@ pub struct Activity {
 pub struct ConnectionHistory {
     /// The machines that this one has addressed, and those that have addressed it.
     pub peers: BTreeSet<Ipv4Addr>,
-    /// The times at which a connection was refused or reset or timed out, and at which a process
-    /// learned of that.
+    /// The times at which a connection to another machine was refused or reset or timed out, and at
+    /// which a process learned of that.
     pub failures_ns: Vec<u64>,
     /// The machines that have closed a connection, each with its start count when that was opened.
     /// A peer closes its sockets before it exits, so only later is it known to have stopped.

@@ -9,6 +9,7 @@ use super::interleaving::Preemption;
 use super::pace::{Pace, Progress, is_clock_reading, is_visible_outside};
 use super::process::{Process, Status, ThreadState};
 use super::slack::TimerSlack;
+use super::socket::Socket;
 use super::time::Deadline;
 use super::{Event, Failure, Kernel, ProcessName, Result, fail};
 use crate::stalls::Point;
@@ -234,8 +235,10 @@ impl Task {
             None => self.dispatch_unknown(number),
         };
         self.thread.pending_call.set(None);
-        if let Err(Failure::Errno(Errno::ECONNREFUSED | Errno::ECONNRESET)) = result {
-            self.note_connection_failure();
+        if let Err(Failure::Errno(Errno::ECONNREFUSED | Errno::ECONNRESET)) = result
+            && let Ok(socket) = self.socket(args[0] as i32)
+        {
+            self.note_connection_failure(&socket);
         }
         self.print_call(number, args, &result, began_ns);
         let value = match &result {
@@ -270,9 +273,11 @@ impl Task {
         progress
     }
 
-    /// Records a failed connection, if it belongs to the main job.
-    pub(super) fn note_connection_failure(&self) {
-        if self.process.state.borrow().job == JobId::Main {
+    /// Records a failed connection, if it leads from the main job to another machine.
+    pub(super) fn note_connection_failure(&self, socket: &Socket) {
+        if socket.tcp().is_some_and(|it| !it.is_local())
+            && self.process.state.borrow().job == JobId::Main
+        {
             self.kernel.note_connection_failure();
         }
     }

@@ -129,18 +129,12 @@ impl Task {
             }
             _ => Some(machine.clone()),
         };
-        let Some(there) = there else {
-            self.note_connection_failure();
-            return fail(Errno::ENETUNREACH);
-        };
+        let there = there.ok_or(Errno::ENETUNREACH)?;
         let flow = machine.shared.new_flow(machine.site(from), there.site(to));
         machine.shared.trace_request(&flow, TraceKind::Dial, 0);
         let tcp = ControlBlock::open(machine, flow, socket, None);
         tcp.attach(socket);
         tcp.flush(machine, machine.true_ns());
-        if tcp.endpoint().has_error() {
-            self.note_connection_failure();
-        }
         Ok(())
     }
 
@@ -213,7 +207,7 @@ impl Task {
         {
             if tcp.endpoint().is_opening() {
                 // The program's own timeout for connecting has expired.
-                self.note_connection_failure();
+                self.note_connection_failure(&socket);
             } else if let Some(linger_ns @ 1..) = socket.linger_ns() {
                 tcp.close(&socket, false);
                 let attempt = || match socket.tcp_state() {

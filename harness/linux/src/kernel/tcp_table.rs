@@ -297,6 +297,10 @@ impl ControlBlock {
         }
     }
 
+    pub(super) fn is_local(&self) -> bool {
+        self.flow.is_local()
+    }
+
     fn is_open_to_neighbour(&self) -> bool {
         let endpoint = self.endpoint();
         !(self.flow.is_local()
@@ -473,8 +477,8 @@ impl Machine {
 
 impl Shared {
     /// Breaks the connections between two hosts. A prefix of the data in flight arrives. Each end
-    /// notices after a delay, or when it sends something.
-    pub fn break_connections(&self, a: HostId, b: HostId) {
+    /// notices after a delay, or when it sends something. Returns the number of connections.
+    pub fn break_connections(&self, a: HostId, b: HostId) -> usize {
         let now_ns = self.world.now_ns();
         let blocks = self.open_ends(a, b);
         let peers = blocks.iter().filter_map(|it| self.peer_of(it));
@@ -491,10 +495,11 @@ impl Shared {
         let count = blocks.len();
         self.world
             .record_link(a, b, format_args!("break {count} connections"));
+        count
     }
 
-    /// Makes `end` lose its connections to `other`, which is not notified.
-    pub fn make_half_open(&self, end: HostId, other: HostId) {
+    /// Makes `end` lose its connections to `other`, which is not notified. Returns their number.
+    pub fn make_half_open(&self, end: HostId, other: HostId) -> usize {
         let blocks = self.open_ends(end, other);
         for block in &blocks {
             block.reset();
@@ -507,6 +512,7 @@ impl Shared {
         let count = blocks.len();
         self.world
             .record_link(end, other, format_args!("forget {count} connections"));
+        count
     }
 
     /// The endpoints of the sockets on `host` that are connected to `other`.

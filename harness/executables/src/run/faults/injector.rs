@@ -254,17 +254,22 @@ impl FaultInjector for Injector {
     }
 
     fn break_connections(&mut self, server: u16) {
-        self.record_instant(Disruption::Disconnection(index_of(server)));
         let machine = self.servers.get(server);
+        let mut broken = 0;
         for other in self.world.others(server) {
-            machine.shared().break_connections(machine.host, other);
+            broken += machine.shared().break_connections(machine.host, other);
+        }
+        if broken > 0 {
+            self.record_instant(Disruption::Disconnection(index_of(server)));
         }
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
-        self.record_instant(self.partition(end, other));
         let shared = self.servers.machines[0].shared();
-        shared.make_half_open(self.world.node(end), self.world.node(other));
+        let lost = shared.make_half_open(self.world.node(end), self.world.node(other));
+        if lost > 0 {
+            self.record_instant(self.partition(end, other));
+        }
     }
 
     fn kill(&mut self, server: u16, mode: KillMode, random: u64) {

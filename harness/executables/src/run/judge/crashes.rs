@@ -12,8 +12,13 @@ use crate::run::supervisor::Member;
 use crate::spec::start::FirstStart;
 use crate::spec::stops::StopCause;
 use crate::spec::system::SystemSpec;
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::Status;
 use gamekeeper_reports::rundir::{Evidence, Symptom, Verdict};
+use libc::{SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
+
+/// A wrapper that fails within this time of the death of a child passes that failure on.
+const WRAPPER_NS: u64 = 100 * NS_PER_MS;
 
 /// How a process has stopped, which decides what can excuse it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -149,8 +154,32 @@ pub(super) fn awaits_servers(spec: &SystemSpec) -> bool {
 /// What the exits of a server's processes have shown since its start.
 #[derive(Clone, Default)]
 pub(super) struct CrashDetector {
-    /// The latest process that was killed by a signal, with that signal.
-    signalled: Option<(Evidence, i32)>,
+    /// The latest process that was killed by a signal.
+    signalled: Option<Signalled>,
+}
+
+#[derive(Clone)]
+struct Signalled {
+    what: Evidence,
+    signal: i32,
+    at_ns: u64,
+}
+
+impl Signalled {
+    /// True if the death of this process is why the server ends with `exit`.
+    fn explains(&self, server: &Member, exit: &Exit) -> bool {
+        // A server stops its workers before it exits, and start scripts have pipelines such as `yes | head`.
+        let is_routine = matches!(self.signal, SIGHUP | SIGINT | SIGKILL | SIGQUIT | SIGTERM)
+            || server.has_just_launched();
+        match exit.status {
+            Status::Signal(signal) => signal == self.signal,
+            // A shell exits with 128 plus the signal that has killed its command.
+            Status::Code(code) if i32::from(code) == 128 + self.signal => true,
+            Status::Code(code) => {
+                code != 0 && !is_routine && server.now_ns() - self.at_ns <= WRAPPER_NS
+            }
+        }
+    }
 }
 
 impl CrashDetector {
@@ -158,7 +187,12 @@ impl CrashDetector {
     pub(super) fn examine(&mut self, server: &Member, exit: &Exit) -> Option<Stop> {
         let what = exit.describe();
         let has_ended = server.ends_with(exit);
-        match (server.output.ending(exit.status, has_ended), exit.status) {
+        match (
+            server
+                .output
+                .ending(exit.status, has_ended, server.now_ns()),
+            exit.status,
+        ) {
             (Ending::Defect, Status::Signal(_)) => {
                 return Some(Stop::new(Manner::MemoryError, what));
             }
@@ -174,7 +208,13 @@ impl CrashDetector {
                     what.followed_by(" after a panic or abort"),
                 ));
             }
-            (Ending::Exit, Status::Signal(signal)) => self.signalled = Some((what, signal)),
+            (Ending::Exit, Status::Signal(signal)) => {
+                self.signalled = Some(Signalled {
+                    what,
+                    signal,
+                    at_ns: server.now_ns(),
+                });
+            }
             (Ending::Exit, _) => {}
         }
         has_ended.then(|| self.examine_end(server, exit))?
@@ -182,19 +222,16 @@ impl CrashDetector {
 
     fn examine_end(&self, server: &Member, exit: &Exit) -> Option<Stop> {
         let is_requested = server.is_terminating();
-        let fatal_signal = match exit.status {
-            Status::Signal(signal) => signal,
-            // A shell exits with 128 plus the signal that has killed its command.
-            Status::Code(code) => i32::from(code) - 128,
-        };
-        if let Some((what, signal)) = &self.signalled
-            && *signal == fatal_signal
+        let exception = server.output.fatal_exception(server.now_ns(), is_requested);
+        if let Some(signalled) = &self.signalled
+            && signalled.explains(server, exit)
             && !is_requested
+            && exception.as_ref().is_none_or(|it| it.defect.is_none())
         {
-            return Some(Stop::new(Manner::Signal, what.clone()));
+            return Some(Stop::new(Manner::Signal, signalled.what.clone()));
         }
         let what = exit.describe();
-        match server.output.fatal_exception(server.now_ns(), is_requested) {
+        match exception {
             Some(exception) => Some(Stop {
                 manner: match exception.defect {
                     Some(_) => Manner::ProgrammingError,

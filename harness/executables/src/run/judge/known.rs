@@ -134,8 +134,8 @@ impl<'a> KnownFailures<'a> {
         status: Status,
         mut verdict: Verdict,
     ) -> Result<(), Verdict> {
-        let is_deliberate =
-            member.output.ending(status, false) != Ending::Defect && !is_accident(&verdict);
+        let is_deliberate = member.output.ending(status, false, member.now_ns()) != Ending::Defect
+            && !is_accident(&verdict);
         let is_cause = |report: &Report| match report.origin {
             Origin::Assertion => report.is_recent(member) && is_deliberate,
             Origin::Sanitizer => report.is_recent(member) || status == RACE_DETECTED,

@@ -153,8 +153,11 @@ impl<'a> Judge<'a> {
         }
     }
 
-    /// Keeps a line that belongs to the first report of a sanitizer.
+    /// Keeps a line that belongs to the first report of a sanitizer, or that hides an operation.
     pub fn record_text(&mut self, member: &Member, line: &Text, members: &[Member]) {
+        let machine = &member.machine;
+        self.history
+            .record_text(&machine.name, machine.starts(), &line.text);
         if line.finding.is_some() {
             members.iter().for_each(|it| self.dismiss_known_report(it));
         }
@@ -364,7 +367,7 @@ impl<'a> Judge<'a> {
         exit: &Exit,
         now: Circumstances,
     ) -> Checked {
-        let manner = match member.output.ending(exit.status, false) {
+        let manner = match member.output.ending(exit.status, false, member.now_ns()) {
             Ending::Exit => return Ok(()),
             Ending::Panic => Manner::Panic,
             Ending::Defect => Manner::MemoryError,
@@ -618,8 +621,8 @@ fn completion(action: &OperatorAction) -> String {
 /// Updates the verdict of a run that has ended with the check of its history.
 pub fn check_history(verdict: &mut Verdict, history: &History, spec: &SystemSpec) {
     if *verdict == Verdict::Valid {
-        *verdict = match (history.check(spec), &history.doubt) {
-            (Verdict::Valid, Some(why)) => unknown(why.clone()),
+        *verdict = match (history.check(spec), history.reason_to_doubt()) {
+            (Verdict::Valid, Some(why)) => unknown(why),
             (checked, _) => checked,
         };
     } else if (yields_to_history(verdict) || spec.is_known(verdict))

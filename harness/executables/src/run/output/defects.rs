@@ -13,7 +13,7 @@ pub enum Defect {
     Assertion,
 }
 
-const DEFECTS: [(Defect, &str); 26] = [
+const DEFECTS: [(Defect, &str); 27] = [
     // Go
     (Defect::Memory, "panic: runtime error: "),
     (Defect::Memory, "[signal SIG"),
@@ -43,11 +43,19 @@ const DEFECTS: [(Defect, &str); 26] = [
     (Defect::Accident, "NullPointer"),
     (Defect::Accident, "ReferenceError"),
     (Defect::Accident, "TypeError"),
+    (Defect::Accident, "UnboundLocalError"),
     (Defect::Accident, "ZeroDivisionError"),
     (Defect::Assertion, "AssertionError"),
 ];
 
 impl Defect {
+    /// True if the words of this defect are anywhere in a line.
+    pub(super) fn is_mentioned_by(self, line: &str) -> bool {
+        DEFECTS
+            .iter()
+            .any(|(defect, words)| *defect == self && line.contains(words))
+    }
+
     /// True if a line reports this defect. An exception has the form `Class: message`.
     pub fn is_reported_by(self, line: &str) -> bool {
         let mut entries = DEFECTS.iter().filter(|(defect, _)| *defect == self);

@@ -14,6 +14,7 @@ const STACK_LINES: usize = 12;
 /// For this long, an error message is not replaced by a less severe one. That is enough for the
 /// stack trace and the diagnostics that follow it.
 const ERROR_NS: u64 = 1_000_000_000;
+const GO_REPORTS: [&str; 4] = ["panic: ", "fatal error: ", "SIGSEGV: ", "SIGABRT: "];
 const GO_PANIC: Status = Status::Code(2);
 const RUST_PANIC: Status = Status::Code(101);
 
@@ -83,6 +84,9 @@ pub struct Transcript {
     /// The exit status that is expected to follow the latest panic message.
     panic: Option<Status>,
     has_memory_error: bool,
+    /// When a line last mentioned a memory error. That may be a report behind an unterminated line,
+    /// but also the log of a handled error, so it expires.
+    memory_mention_ns: Option<u64>,
 }
 
 impl Transcript {
@@ -90,6 +94,14 @@ impl Transcript {
         self.tail.push(line, at_ns);
         self.panic = announced_exit(line).or(self.panic);
         self.has_memory_error |= Defect::Memory.is_reported_by(line);
+        if Defect::Memory.is_mentioned_by(line) {
+            self.memory_mention_ns = Some(at_ns);
+        }
+        // Behind an unterminated line, only the stack tells Go's report from a logged error.
+        let has_report = |it: &QuotedLine| GO_REPORTS.iter().any(|words| it.text.contains(words));
+        if line.starts_with("goroutine ") && self.last_lines.iter().any(has_report) {
+            self.panic = Some(GO_PANIC);
+        }
         let text = shortened(line);
         if let Some(severity) = Severity::of(line)
             && self
@@ -167,14 +179,17 @@ impl Transcript {
 
     /// Classifies the end of a process. If it ends the server, Rust's exit code 101 is rare enough
     /// to count even without a panic message, which may have gone to a file.
-    pub fn ending(&self, status: Status, ends_server: bool) -> Ending {
+    pub fn ending(&self, status: Status, ends_server: bool, now_ns: u64) -> Ending {
+        let is_mentioned = self
+            .memory_mention_ns
+            .is_some_and(|at_ns| now_ns - at_ns < ERROR_NS);
         let is_panic = matches!(status, Status::Signal(SIGABRT | SIGILL | SIGTRAP))
             || self.panic == Some(status)
             || ends_server && status == RUST_PANIC;
         match status {
             Status::Signal(SIGSEGV | SIGBUS | SIGFPE | SIGSYS) => Ending::Defect,
             _ if !is_panic => Ending::Exit,
-            _ if self.has_memory_error => Ending::Defect,
+            _ if self.has_memory_error || is_mentioned => Ending::Defect,
             _ => Ending::Panic,
         }
     }
@@ -183,21 +198,66 @@ impl Transcript {
 /// If the line is the panic message of a runtime, returns the status with which the process is
 /// expected to exit.
 fn announced_exit(line: &str) -> Option<Status> {
-    if ["panic: ", "fatal error: ", "SIGSEGV: ", "SIGABRT: "]
-        .iter()
-        .any(|start| line.starts_with(start))
-    {
+    if GO_REPORTS.iter().any(|start| line.starts_with(start)) {
         Some(GO_PANIC)
     } else if line.starts_with(JAVA_NULL_POINTER) {
         Some(Status::Code(1))
     } else {
-        (line.starts_with("thread '") && line.contains(" panicked at ")).then_some(RUST_PANIC)
+        (line.contains("thread '") && line.contains(" panicked at ")).then_some(RUST_PANIC)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The transcript of a process that makes these writes, and ends at `end_ns`.
+    fn ended(writes: &[&str], status: Status, end_ns: u64) -> Transcript {
+        let mut output = Transcript::default();
+        for (at_ns, write) in (0..).zip(writes) {
+            write.lines().for_each(|line| output.push(line, at_ns));
+        }
+        output.note_exit(status, end_ns);
+        output
+    }
+
+    #[test]
+    fn unterminated_line_hides_no_report() {
+        let abort = Status::Signal(SIGABRT);
+        for (text, status, end_ns, expected) in [
+            ("saving...free(): invalid size", abort, 0, Ending::Defect),
+            ("handled free(): busy", abort, 2 * ERROR_NS, Ending::Panic),
+            (
+                "saving...panic: x\ngoroutine 1 [running]:",
+                GO_PANIC,
+                0,
+                Ending::Panic,
+            ),
+            ("db: fatal error: no peer", GO_PANIC, 0, Ending::Exit),
+        ] {
+            let output = ended(&[text], status, end_ns);
+            assert_eq!(output.ending(status, true, end_ns), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn programming_error_counts_unless_it_was_handled() {
+        const STACK: &str = "Traceback (most recent call last):\n  File \"a\", line 1, in <module>";
+        const CHAIN: &str = "During handling of the above exception, another exception occurred:";
+        let logged = format!("CRITICAL\n{STACK}\nAssertionError");
+        for (writes, end_ns, is_defect) in [
+            (&[STACK, "KeyError", "error: closing"][..], 9, true),
+            (&[STACK, "UnboundLocalError"], 9, true),
+            (&[STACK, "KeyError", CHAIN, STACK, "OSError"], 9, false),
+            (&[STACK, "AssertionError", CHAIN, STACK, "OSError"], 9, true),
+            (&[&logged], 9, true),
+            (&[&logged], ERROR_NS, false),
+        ] {
+            let exception = ended(writes, Status::Code(1), end_ns).fatal_exception(end_ns, false);
+            let defect = exception.and_then(|it| it.defect);
+            assert_eq!(defect.is_some(), is_defect, "{writes:?}");
+        }
+    }
 
     #[test]
     fn a_panic_is_quoted_with_the_first_stack() {

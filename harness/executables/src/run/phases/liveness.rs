@@ -119,7 +119,8 @@ impl Liveness {
         }
     }
 
-    /// Runs until the time that `end_ns` returns, or until it returns none.
+    /// Runs until the time that `end_ns` returns, or until it returns none. A refusal by that time
+    /// may turn out to be an answer, so this also waits until it can be judged.
     async fn wait(
         &self,
         conductor: &mut Conductor<'_>,
@@ -128,14 +129,14 @@ impl Liveness {
         loop {
             self.judge_refusals(conductor);
             let now_ns = conductor.now_ns();
-            let Some(end_ns) = end_ns(conductor).filter(|it| *it > now_ns) else {
-                return Ok(());
+            let next_ns = match end_ns(conductor) {
+                Some(end_ns) if end_ns > now_ns => end_ns.min(now_ns + POLL_NS),
+                Some(end_ns) if self.has_waiting_refusal(conductor, end_ns) => now_ns + POLL_NS,
+                _ => return Ok(()),
             };
             let answered = self.count_answered(conductor);
             conductor
-                .run_until(end_ns.min(now_ns + POLL_NS), |it| {
-                    self.count_answered(it) > answered
-                })
+                .run_until(next_ns, |it| self.count_answered(it) > answered)
                 .await?;
         }
     }
@@ -159,23 +160,42 @@ impl Liveness {
             .collect()
     }
 
-    fn judge_refusals(&self, conductor: &mut Conductor) {
-        // An `acquire` in flight would explain the refusal of another, although it is about to be
-        // refused too. A refusal therefore waits for concurrent operations, unless those hang.
+    /// The line from which on refusals cannot be judged yet. An `acquire` in flight would explain the
+    /// refusal of another, although it is about to be refused too. Only an operation that has itself
+    /// exceeded the limit counts as indeterminate.
+    fn first_open_line(&self, conductor: &Conductor) -> usize {
         let in_flight = conductor.judge.history().answers().in_flight();
-        let open =
-            in_flight.filter(|it| is_live(conductor, it) && self.is_recent(conductor, it.at_ns));
-        let first_open = open.map(|it| it.line).min().unwrap_or(usize::MAX);
+        let open = in_flight.filter(|it| {
+            is_live(conductor, it)
+                && conductor.now_ns() < it.at_ns.max(self.healed_ns) + self.limit.ns
+        });
+        open.map(|it| it.line).min().unwrap_or(usize::MAX)
+    }
+
+    /// True if a refusal that was printed by `end_ns` still waits for a concurrent operation.
+    fn has_waiting_refusal(&self, conductor: &Conductor, end_ns: u64) -> bool {
+        let first_open = self.first_open_line(conductor);
+        let mut attempts = self
+            .unanswered(conductor)
+            .into_iter()
+            .flat_map(|it| it.attempts);
+        attempts.any(|it| {
+            it.response == Response::Refusal && it.printed_ns <= end_ns && it.line > first_open
+        })
+    }
+
+    fn judge_refusals(&self, conductor: &mut Conductor) {
+        let first_open = self.first_open_line(conductor);
         let is_due = |it: &&Attempt| it.response == Response::Refusal && it.line < first_open;
         let batches = Vec::from_iter(self.unanswered(conductor).into_iter().map(|kind| {
             let due = kind.attempts.into_iter().rev().filter(is_due);
             Vec::from_iter(due.take(REFUSALS_MAX).cloned())
         }));
         for refusals in batches.into_iter().filter(|it| !it.is_empty()) {
-            conductor
-                .judge
-                .history_mut()
-                .judge_refusals(refusals, conductor.spec);
+            let history = conductor.judge.history_mut();
+            if let Some(note) = history.judge_refusals(refusals, conductor.spec) {
+                conductor.judge.note(note);
+            }
         }
     }
 

@@ -41,6 +41,8 @@ struct Report {
     is_main_thread: bool,
     /// False while it may be the output of Python's `traceback.print_exc()`.
     is_certain: bool,
+    /// Whether a logger has printed it, either in an `except` block or in `sys.excepthook`.
+    is_logged: bool,
     /// The preceding output, where Python prints the causes.
     context: Vec<Line>,
     /// Never empty.
@@ -56,6 +58,7 @@ impl Report {
             runtime,
             is_main_thread,
             is_certain: true,
+            is_logged: false,
             context: Vec::new(),
             lines,
             is_complete: runtime == Runtime::Node,
@@ -94,13 +97,11 @@ impl Report {
         let is_logged = header.at_ns == frame.at_ns
             && (!matches!(prefix, "" | "  + Exception Group ")
                 || earlier.next().is_some_and(|it| it.at_ns == header.at_ns));
-        if is_main_thread && is_logged {
-            return None;
-        }
         let lines = vec![header.with_text(TRACEBACK), frame.clone()];
         let context = before.len().saturating_sub(REPORT_LINES_MAX)..before.len() - 1;
         Some(Report {
             is_certain: !is_main_thread,
+            is_logged,
             context: before.range(context).cloned().collect(),
             ..Report::new(Runtime::Python, is_main_thread, lines)
         })
@@ -144,10 +145,22 @@ impl Report {
     /// Whether the exit confirms a traceback that an `except` block might have printed.
     fn is_confirmed_by(&self, exit: Exit, output: &VecDeque<Line>) -> bool {
         let end_ns = self.last_line().at_ns;
+        let limit_ns = if self.is_logged { PROMPT_NS } else { RECENT_NS };
         let later = Vec::from_iter(output.iter().filter(|it| it.at_ns > end_ns));
         exit.code == 1
-            && exit.at_ns - end_ns <= RECENT_NS
-            && (self.defect() == Some(Defect::Assertion) || candidates(&later).next().is_none())
+            && exit.at_ns - end_ns <= limit_ns
+            && (self.defect().is_some() || !self.is_logged && candidates(&later).next().is_none())
+    }
+
+    /// True if `next` was raised in a block such as `except KeyError`, which had caught this exception.
+    fn is_handled_before(&self, next: &Report) -> bool {
+        let [.., exception, link] = &next.context[..] else {
+            return false;
+        };
+        link.text
+            .starts_with("During handling of the above exception")
+            && exception.text == self.last_line().text
+            && self.defect() == Some(Defect::Accident)
     }
 
     fn explains(&self, end: Exit, is_requested: bool) -> bool {
@@ -186,6 +199,13 @@ impl Reports {
             .or_else(|| Report::in_java(line))
             .or_else(|| Report::in_node(before, line));
         if let Some(report) = begun {
+            if self
+                .reports
+                .back()
+                .is_some_and(|it| it.is_handled_before(&report))
+            {
+                self.reports.pop_back();
+            }
             if self.reports.len() == REPORTS_MAX {
                 self.reports.pop_front();
             }
