@@ -374,10 +374,10 @@ fn slow_operation_explains_a_refusal_only_if_it_stays_indeterminate() {
         let text = format!(
             r#"model = 'mutex'
             {IDLE}[[client]]
-            command = '''{OP}; op acquire null ok; op release null ok; sleep 5
+            command = '''{OP}; op acquire null ok; op release null ok; sleep 3.8
                 while :; do op acquire null fail '' refused; sleep 2; done'''
             [[client]]
-            command = '''sleep 4; echo '{{"type":"invoke","f":"acquire"}}'; sleep {delay_s}
+            command = '''sleep 3.6; echo '{{"type":"invoke","f":"acquire"}}'; sleep {delay_s}
                 echo '{{"type":"fail","f":"acquire"}}' '''"#
         );
         if let Some(run) = expect("slow-contender", &text, KILL, &[expected]) {
