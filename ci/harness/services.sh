@@ -35,7 +35,7 @@ command = "exec sleep 999"
 command = '''$3'''
 # Only the simulator's library, which must replace this file, can report an SDK's assertions.
 files."/usr/lib/libvoidstar.so" = "stub"
-env = { ANTITHESIS_SDK_LOCAL_OUTPUT = "/dev/null", PYTHONPATH = "$work/python" }
+env = { ANTITHESIS_SDK_LOCAL_OUTPUT = "/dev/null", PYTHONPATH = "{dir}/python" }
 END
     local code=0
     "$binaries/sim-exec" --system system.toml --seed 0 --intensity 0 >output 2>&1 || code=$?

@@ -4,10 +4,11 @@
 set -eu
 cd "$(dirname "$0")"
 
-python3 -m pip --python /usr/bin/python3 install --quiet --upgrade --target deps/python \
+python3 -m pip --python /usr/bin/python3 install --quiet --upgrade --no-compile --target deps/python \
     kazoo==2.11.0 pysyncobj==0.3.17
 # Without bytecode, every simulated start would compile each module that it imports.
-/usr/bin/python3 -m compileall -q deps/python
+# With hashes and relative paths, the bytecode is the same in every checkout.
+/usr/bin/python3 -m compileall -q -f --invalidation-mode checked-hash deps/python
 
 # Debian unstable keeps only its latest versions, so these cannot be pinned. We tested NATS 2.15.1 and etcd 3.5.30.
 work=$(mktemp -d)

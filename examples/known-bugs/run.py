@@ -53,8 +53,8 @@ def install(system):
         prepare(command)
 
 
-def read_system(path, versions):
-    """Returns a system file with the edits of the versions, and with absolute paths."""
+def read_system(path, versions, out):
+    """Returns a system file with the edits of the versions, for a directory two levels below `out`."""
     text = path.read_text()
     for version in versions:
         for old, new in version.get("edit", {}).items():
@@ -63,7 +63,8 @@ def read_system(path, versions):
             text = text.replace(old, new)
     copy = [os.path.normpath(path.parent / file) for file in tomllib.loads(text).get("copy", [])]
     text = re.sub(r"^copy = \[[^]]*]", lambda _: f"copy = {json.dumps(copy)}", text, flags=re.MULTILINE)
-    return text.replace("{dir}", str(path.parent))
+    # An absolute path would make the runs depend on where the checkout is.
+    return text.replace("{dir}", f"{{dir}}/../../{os.path.relpath(ROOT, out)}/{path.parent.relative_to(ROOT)}")
 
 
 @dataclass
@@ -129,11 +130,12 @@ class Panel:
         self.options, self.systems, self.failures = options, {}, []
 
     def load(self, name, bug, *roles):
-        text = read_system((HERE / bug["system"]).resolve(), [bug[role] for role in roles])
+        out = self.options.out.resolve()
+        text = read_system((HERE / bug["system"]).resolve(), [bug[role] for role in roles], out)
         if text not in self.systems:
             if not self.options.no_install:
                 install(text)
-            self.systems[text] = System(self.options.sim.resolve(), text, self.options.out.resolve() / name / roles[-1])
+            self.systems[text] = System(self.options.sim.resolve(), text, out / name / roles[-1])
         return self.systems[text]
 
     def measure(self, name, bug):

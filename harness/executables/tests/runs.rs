@@ -9,6 +9,7 @@
 mod actions;
 mod aio;
 mod amplify;
+mod checkouts;
 mod clocks;
 mod common;
 mod compose;

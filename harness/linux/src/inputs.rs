@@ -4,21 +4,21 @@
 //! A run depends on every path that it looks up, even without opening it: Python only compares a
 //! source file's metadata with its bytecode, and a missing library may appear in a search path.
 
-use crate::source::{EntryType, Latin1, Metadata, Pinned, Source, hex, is_unrecorded};
+use crate::source::{EntryType, Latin1, Metadata, Pinned, Source, bytecode, hex, is_unrecorded};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+/// Where machines see [`Inputs::checkout`].
+pub const CHECKOUT_MOUNT: &str = "/sim";
 /// The name of the listing of the base directory.
 const OWN_LISTING: &str = "./";
 /// That listing omits these files, so that saving the output of a sweep does not outdate the sweep.
 const OUTPUT_EXTENSIONS: [&str; 8] = ["err", "html", "json", "log", "md", "out", "txt", "xml"];
-/// Python's bytecode embeds paths and times. It is used only if it matches its source, an input.
-const BYTECODE_CACHE: &str = "__pycache__";
 /// Ends the name of an input that stands for a file without its contents.
 const METADATA_SUFFIX: &str = " (metadata)";
 
@@ -46,6 +46,8 @@ pub struct Unrecorded(PathBuf);
 pub struct Inputs {
     pub source: Source,
     pub hashed_on_lookup: HashedOnLookup,
+    /// The base directory, or the directory above it that holds all files of the system.
+    pub checkout: PathBuf,
     /// The first path that the run has needed, and that its archive does not describe.
     unrecorded: Option<PathBuf>,
     /// The base directory, which holds the user's own files.
@@ -64,12 +66,6 @@ pub struct Inputs {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Listings {
     directories: BTreeMap<String, BTreeMap<Latin1, Option<EntryType>>>,
-    /// Python looks bytecode up by name, and writes it when the script runs outside the simulator.
-    missing_bytecode: BTreeSet<String>,
-    /// The hashes of the bytecode that the run has found. They differ between checkouts, so they are
-    /// no inputs, and only explain why a replay differs.
-    #[serde(default)]
-    bytecode: BTreeMap<String, String>,
 }
 
 /// Whether the input with this name is the listing of a directory.
@@ -126,6 +122,7 @@ impl Inputs {
     pub fn new(source: Source, directory: &Path) -> Inputs {
         Inputs {
             source,
+            checkout: directory.into(),
             directory: directory.into(),
             ..Inputs::default()
         }
@@ -163,7 +160,7 @@ impl Inputs {
     /// Records a file that the run opens. Bytecode stands for the source that Python has looked up.
     pub fn record_opening(&mut self, path: &Path) {
         self.record(path);
-        if let Some(source) = source_of_bytecode(path)
+        if let Some(source) = bytecode::source_of(path)
             && self
                 .hashes
                 .contains_key(&(self.name_of(&source) + METADATA_SUFFIX))
@@ -184,32 +181,10 @@ impl Inputs {
                 .entry(path.into())
                 .or_insert_with(|| observe(&self.source, path));
         }
-        if path.iter().any(|it| it == BYTECODE_CACHE) {
-            self.record_bytecode(path);
-        }
         // The directories above the base directory differ between checkouts.
         if !self.directory.starts_with(path) {
             self.record_name(self.name_of(path));
         }
-    }
-
-    fn record_bytecode(&mut self, path: &Path) {
-        let name = self.name_of(path);
-        match self.source.symlink_metadata(path) {
-            Err(_) => _ = self.listings.missing_bytecode.insert(name),
-            Ok(Metadata::File { .. }) if !self.listings.bytecode.contains_key(&name) => {
-                let hash = self.current_hash(&name);
-                self.listings.bytecode.insert(name, hash);
-            }
-            Ok(_) => {}
-        }
-    }
-
-    /// Names the bytecode of a recorded run that has been deleted or rewritten since.
-    pub fn changed_bytecode(&self, recorded: Listings) -> Vec<String> {
-        let mut bytecode = recorded.bytecode;
-        bytecode.retain(|name, hash| self.current_hash(name) != *hash);
-        bytecode.into_keys().collect()
     }
 
     /// Records the names in a directory.
@@ -272,12 +247,6 @@ impl Inputs {
                 listing.insert(name, *entry_type);
             }
         }
-        let missing = listings.missing_bytecode.iter().filter_map(|name| {
-            let path = self.directory.join(name);
-            let parent = self.source.canonicalize(path.parent()?).ok()?;
-            Some(parent.join(path.file_name()?))
-        });
-        pinned.missing.extend(missing);
         Ok(pinned)
     }
 
@@ -299,10 +268,19 @@ impl Inputs {
     }
 
     fn record_name(&mut self, name: String) {
-        if !self.hashes.contains_key(&name) && !name.contains(BYTECODE_CACHE) {
+        if !self.hashes.contains_key(&name) {
             let hash = self.current_hash(&name);
             self.hashes.insert(name, hash);
         }
+    }
+
+    /// Returns the place of a real path below [`CHECKOUT_MOUNT`], unless it leaves the checkout.
+    pub fn mounted_path(&self, path: &Path) -> Option<PathBuf> {
+        let relative = path.strip_prefix(&self.checkout).ok()?;
+        relative.iter().try_fold(0_usize, |depth, name| {
+            depth.checked_add_signed(if name == ".." { -1 } else { 1 })
+        })?;
+        Some(Path::new(CHECKOUT_MOUNT).iter().chain(relative).collect())
     }
 
     /// Returns the name of a path, which does not depend on where the checkout is.
@@ -334,6 +312,10 @@ impl Inputs {
         };
         let hash = match source.metadata(&path) {
             Err(_) | Ok(Metadata::Special) => Ok("missing".into()),
+            // Bytecode embeds the path and time of its installation. Its source is an input too.
+            Ok(Metadata::File { .. }) if bytecode::source_of(&path).is_some() => {
+                Ok("bytecode".into())
+            }
             Ok(Metadata::File { mode, len, .. }) => {
                 let suffix = if mode & 0o100 == 0 { "" } else { "+x" };
                 match unopened {
@@ -362,20 +344,13 @@ impl Inputs {
     }
 }
 
-/// Returns `a/b.py` for `a/__pycache__/b.cpython-311.pyc`.
-fn source_of_bytecode(path: &Path) -> Option<PathBuf> {
-    let cache = path.parent().filter(|it| it.ends_with(BYTECODE_CACHE))?;
-    let (module, _) = path.file_name()?.to_str()?.split_once('.')?;
-    Some(cache.with_file_name(format!("{module}.py")))
-}
-
 fn hash_listing(source: &Source, path: &Path, omits_output: bool) -> io::Result<String> {
     let mut names = source.list(path)?;
     names.retain(|name| {
         let name = name.to_string_lossy();
         let extension = name.rsplit('.').next().unwrap_or_default();
         let is_output = name.starts_with('.') || OUTPUT_EXTENSIONS.contains(&extension);
-        name != BYTECODE_CACHE && !(omits_output && is_output)
+        !(omits_output && is_output)
     });
     Ok(hex(&Sha256::digest(names.join(OsStr::new("/")).as_bytes())))
 }

@@ -142,16 +142,6 @@ impl Executables {
         (!is_recorded).then_some(name)
     }
 
-    /// Returns `None` if the run directory has no readable record of its bytecode.
-    fn changed_bytecode(&self, run: &Path) -> Option<Vec<String>> {
-        let text = RunDir::open(run).ok()?.optional_text(LISTINGS)?;
-        Some(
-            self.spec
-                .inputs
-                .changed_bytecode(serde_json::from_str(&text).ok()?),
-        )
-    }
-
     /// Shows machines the directory listings of a recorded run, and names the entries in which the
     /// real ones differ. A changed program gets the real listings, because it may need a new file.
     ///
@@ -558,9 +548,7 @@ impl System for Executables {
     }
 
     fn other_changes(&self, dir: &Path) -> Vec<String> {
-        let mut names = Vec::from_iter(self.other_system_file(dir));
-        names.extend(self.changed_bytecode(dir).unwrap_or_default());
-        names
+        Vec::from_iter(self.other_system_file(dir))
     }
 
     fn is_hermetic(&self) -> bool {

@@ -14,7 +14,7 @@ use crate::spec::system::{
     Advice, CLIENTS_MAX, KnownFinding, Phases, Ready, SERVERS_MAX, SystemSpec,
 };
 use gamekeeper_linux::disk::DiskModel;
-use gamekeeper_linux::inputs::{HashedOnLookup, Inputs};
+use gamekeeper_linux::inputs::{CHECKOUT_MOUNT, HashedOnLookup, Inputs};
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::MachineNames;
 use gamekeeper_runner::plan::FaultKind;
@@ -87,10 +87,14 @@ fn resolve(source: Source, path: &Path, images: Images) -> Result<SystemSpec, St
         ("[check]", Role::Check, Vec::from_iter(file.check.take())),
         ("[setup]", Role::Setup, Vec::from_iter(file.setup.take())),
     ];
+    let levels = count_levels(file.root.as_deref(), &text)?;
     let mut system = file.without_machines(source, path, images);
     system.inputs.record(&system.path);
     if let Some(test) = test {
         return test.resolve(system);
+    }
+    for _ in 0..levels {
+        system.inputs.checkout.pop();
     }
     let mut machines = Vec::new();
     for (title, role, sections) in sections {
@@ -108,6 +112,29 @@ fn resolve(source: Source, path: &Path, images: Images) -> Result<SystemSpec, St
     system.set_machines(machines)?;
     system.validate()?;
     Ok(system)
+}
+
+/// Returns how far the checkout's root is above a system file: as far as `root` or any `{dir}/..`
+/// leads. Searching for `.git` instead would give a copy of the checkout other paths.
+fn count_levels(root: Option<&Path>, text: &str) -> Result<usize, String> {
+    let root = root.unwrap_or(Path::new(""));
+    if root.iter().any(|name| name != "..") {
+        return Err(format!(
+            "`root`: `{}` must only lead upwards from this file, as `../..` does",
+            root.display()
+        ));
+    }
+    let table: toml::Table = toml::from_str(text).map_err(|error| describe(text, &error))?;
+    let without_comments = table.to_string();
+    let uses = without_comments.split("{dir}").skip(1);
+    let levels = uses.map(|rest| {
+        rest.trim_start_matches(['"', '\''])
+            .as_bytes()
+            .chunks(3)
+            .take_while(|it| *it == b"/..")
+            .count()
+    });
+    Ok(levels.fold(root.iter().count(), usize::max))
 }
 
 /// The top-level keys. [`SystemSpec`] documents those that it shares.
@@ -131,6 +158,8 @@ pub(super) struct SystemFile {
     known: Vec<KnownFinding>,
     #[serde(default)]
     copy: Vec<PathBuf>,
+    /// The directory above this file that machines see at [`CHECKOUT_MOUNT`].
+    root: Option<PathBuf>,
     model: Option<String>,
     isolation: Option<String>,
     initial_value: Option<Value>,
@@ -425,8 +454,9 @@ impl Section {
             && self.image.is_none()
         {
             format!("`data`: `{path}` is within another data directory; remove it")
-        } else if let Some(path) = machine.data.iter().find(|path| directory.starts_with(path))
-            && self.image.is_none()
+        } else if let Some(path) = machine.data.iter().find(|path| {
+            directory.starts_with(path) || Path::new(path) == Path::new(CHECKOUT_MOUNT)
+        }) && self.image.is_none()
         {
             format!("`data`: `{path}` would hide the directory of this file; choose another path")
         } else if let Some(path) = self.files.keys().find(|path| !is_plain(path)) {

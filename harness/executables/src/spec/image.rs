@@ -1,12 +1,12 @@
 //! The files that a machine has when it is powered on.
 
-use crate::spec::container::{self, SYSTEM_DIRECTORY};
+use crate::spec::container;
 use crate::spec::machine::{MachineSpec, setting_text};
 use crate::spec::system::SystemSpec;
 use crate::spec::wiring::{HostNames, Mount, MountSource};
-use gamekeeper_linux::disk::{Device, Inode, Kind, Time, Volume};
+use gamekeeper_linux::disk::{Device, Inode, Kind, Owner, Time, View, Volume};
 use gamekeeper_linux::dns::NAME_SERVER;
-use gamekeeper_linux::inputs::observe;
+use gamekeeper_linux::inputs::{CHECKOUT_MOUNT, observe};
 use gamekeeper_linux::kernel::{BootImage, CPUS, Container, LAST_CAPABILITY, MEMORY_BYTES, USER};
 use gamekeeper_linux::source::{Metadata, Rootfs, Source, is_unrecorded};
 use gamekeeper_linux::vfs::{FileSystem, InstallError, Installer, Media};
@@ -50,8 +50,27 @@ pub struct Image {
     /// Whether the machine has a writable view of the real files, instead of a disk.
     is_test: bool,
     cpu: Cpu,
-    /// Real files, with the paths at which they appear.
-    real: Vec<(PathBuf, PathBuf)>,
+    real: Vec<RealMount>,
+}
+
+/// A real file or directory that appears on a machine.
+struct RealMount {
+    path: PathBuf,
+    at: PathBuf,
+    view: View,
+    /// Set for the entry of a temporary directory that contains the checkout.
+    is_unlisted: bool,
+}
+
+impl RealMount {
+    fn new(path: &Path, at: &Path, view: View) -> RealMount {
+        RealMount {
+            path: path.into(),
+            at: at.into(),
+            view,
+            is_unlisted: false,
+        }
+    }
 }
 
 impl BootImage for Image {
@@ -140,17 +159,27 @@ impl BootImage for Image {
 
 impl Image {
     pub fn new(system: &SystemSpec, node: &MachineSpec, names: HostNames) -> Image {
-        let mut real: Vec<(PathBuf, PathBuf)> = match node.container {
-            Some(_) if !node.mounts_system_directory => Vec::new(),
-            Some(_) => vec![(system.directory().into(), SYSTEM_DIRECTORY.into())],
-            None => hidden_inputs(system, node)
-                .into_iter()
-                .map(|path| (path.clone(), path))
-                .collect(),
+        let mut real = Vec::new();
+        if node.container.is_none() {
+            real.extend(hidden_inputs(system, node).iter().map(|path| RealMount {
+                is_unlisted: !system.is_test && system.path.starts_with(path),
+                ..RealMount::new(path, path, View::Plain)
+            }));
+        }
+        let view = match node.container {
+            Some(_) => View::Bind(Owner::ROOT),
+            None => View::Checkout,
         };
+        if node.mounts_system_directory {
+            real.push(RealMount::new(
+                &system.inputs.checkout,
+                CHECKOUT_MOUNT.as_ref(),
+                view,
+            ));
+        }
         for path in &system.copy {
             let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
-            real.push((system.directory().join(path), at));
+            real.push(RealMount::new(&system.directory().join(path), &at, view));
         }
         let mut node = node.clone();
         node.files.remove(SDK_LIBRARY);
@@ -166,8 +195,8 @@ impl Image {
     /// Describes the real files that the machine shows in other places. No lookup records how their
     /// symbolic links are resolved.
     pub fn describe_mounts(&self, source: &Source) -> String {
-        let describe = |(real, at): &(PathBuf, PathBuf)| {
-            let target = source.canonicalize(real).unwrap_or_default();
+        let describe = |RealMount { path, at, .. }: &RealMount| {
+            let target = source.canonicalize(path).unwrap_or_default();
             format!("{at:?} {target:?} {:?}", observe(source, &target))
         };
         Vec::from_iter(self.real.iter().map(describe)).join("\n")
@@ -187,10 +216,10 @@ impl Image {
         self.install_system_files(fs)?;
         let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
         let (copies, others): (Vec<_>, Vec<_>) =
-            self.real.iter().partition(|(_, at)| is_on_disk(at));
+            self.real.iter().partition(|it| is_on_disk(&it.at));
         others
             .into_iter()
-            .try_for_each(|(real, at)| self.install_real(fs, real, at))?;
+            .try_for_each(|real| self.install_real(fs, real))?;
         if is_new {
             let root = |path: &String| {
                 (
@@ -213,7 +242,7 @@ impl Image {
         if is_new {
             copies
                 .into_iter()
-                .try_for_each(|(real, at)| self.install_real(fs, real, at))?;
+                .try_for_each(|real| self.install_real(fs, real))?;
             disk.sync_all(now.true_ns);
         }
         self.remount(fs)?;
@@ -253,8 +282,8 @@ impl Image {
             }
         }
         if is_new {
-            for (real, at) in &self.real {
-                self.install_real(fs, real, at)?;
+            for real in &self.real {
+                self.install_real(fs, real)?;
             }
         }
         for (path, text) in &self.node.files {
@@ -278,18 +307,18 @@ impl Image {
     /// Mounts the real root directory copy-on-write. The temporary directories are in the same mount,
     /// because build tools rename their results from there.
     fn mount_for_test(&self, media: Media, now: Time) -> Result<FileSystem> {
-        let root = media.import_real(Volume::Memory, "/".as_ref())?;
+        let root = media.import_real(Volume::Memory, "/".as_ref(), View::Plain)?;
         let mounted = FileSystem::new(media, root);
         let fs = Installer { fs: &mounted, now };
         self.install_system_files(fs)?;
-        for (real, at) in &self.real {
-            self.install_real(fs, real, at)?;
+        for real in &self.real {
+            self.install_real(fs, real)?;
         }
         let directory = Path::new(&self.node.data[0]);
         let is_hidden =
             TEMPORARY.map(Path::new).contains(&directory) || fs.find(directory).is_none();
         if is_hidden {
-            self.install_real(fs, directory, directory)?;
+            self.install_real(fs, &RealMount::new(directory, directory, View::Plain))?;
         }
         if !find(fs, directory).is_some_and(|it| it.is_directory()) {
             return Err(format!("{} is not a directory", directory.display()).into());
@@ -298,16 +327,21 @@ impl Image {
         Ok(mounted)
     }
 
-    fn install_real(&self, fs: Installer<'_>, real: &Path, at: &Path) -> Result<()> {
+    fn install_real(&self, fs: Installer<'_>, real: &RealMount) -> Result<()> {
         let volume = if self.is_test {
             Volume::Memory
         } else {
             Volume::Host
         };
-        let inode = fs.media().import_real(volume, real);
+        let inode = if real.is_unlisted {
+            fs.media().import_unlisted(&real.path)
+        } else {
+            fs.media().import_real(volume, &real.path, real.view)
+        };
         fs.media().inputs.borrow().check_available()?;
-        let inode = inode.map_err(|errno| format!("cannot read {}: {errno}", real.display()))?;
-        fs.install(at, |_| inode)?;
+        let inode =
+            inode.map_err(|errno| format!("cannot read {}: {errno}", real.path.display()))?;
+        fs.install(&real.at, |_| inode)?;
         Ok(())
     }
 

@@ -36,7 +36,7 @@ pub struct MachineSpec {
     pub is_exempt: bool,
     /// Set if an image replaces the host's files.
     pub container: Option<container::Settings>,
-    /// For a container: whether it sees the directory of the system.
+    /// Whether the machine sees the checkout at `/sim`.
     pub mounts_system_directory: bool,
     /// Whether `{id}`, `{host}`, `{ip}` and `{dir}` are placeholders, in addition to the settings.
     pub has_built_in_placeholders: bool,

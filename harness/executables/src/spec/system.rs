@@ -192,6 +192,7 @@ impl SystemSpec {
         if !self.actions.is_empty() {
             machines.push(MachineSpec {
                 role: Role::Operator,
+                mounts_system_directory: true,
                 data: vec![DEFAULT_DATA.into()],
                 ..MachineSpec::default()
             });
@@ -232,6 +233,14 @@ impl SystemSpec {
     /// The directory of the system file.
     pub fn directory(&self) -> &Path {
         self.path.parent().unwrap_or(&self.path)
+    }
+
+    /// Where machines see the directory of the system file: the value of `{dir}`.
+    pub fn mounted_directory(&self) -> String {
+        let path = self.inputs.mounted_path(self.directory());
+        path.expect("the checkout contains the system file")
+            .display()
+            .to_string()
     }
 
     pub fn servers(&self) -> impl Iterator<Item = &MachineSpec> {

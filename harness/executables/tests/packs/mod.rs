@@ -211,39 +211,13 @@ fn fix_that_adds_a_file_is_seen_by_amplify_and_with_another_system_file() {
 }
 
 #[test]
-#[ignore = "slow: cargo test --workspace -- --ignored changed_bytecode_is_named"]
-fn changed_bytecode_is_named() {
-    let Some(case) = Case::record("pack-bytecode", "", ": *; cat __pycache__/a.pyc") else {
-        return;
-    };
-    let cache = case.inputs.join("__pycache__");
-    fs::create_dir(&cache).unwrap();
-    fs::write(cache.join("a.pyc"), "first\n").unwrap();
-    case.expect(
-        "--system system --seed 1 --intensity 0 --out run",
-        1,
-        "first",
-    );
-    case.expect("pack run", 0, "verified");
-
-    fs::write(cache.join("a.pyc"), "second\n").unwrap();
-    case.expect("pack run", 2, "a.pyc has changed");
-    case.expect("export run --out bug", 2, "a.pyc has changed");
-    fs::remove_dir_all(cache).unwrap();
-    case.expect("pack run", 2, "a.pyc has changed");
-    case.expect("replay run", 1, "a.pyc differs");
-    let printed = case.expect("replay run.simpack", 1, MATCHES);
-    assert!(!printed.contains("a.pyc differs"), "{printed}");
-}
-
-#[test]
 fn changed_input_is_not_packed() {
-    let Some(case) = Case::record("pack-changed", "", "stat -c %Y twin") else {
+    let Some(case) = Case::record("pack-changed", "", "stat -c %a twin") else {
         return;
     };
     case.expect("pack run --out system", 2, "is not a packed run");
     let twin = File::open(case.inputs.join("twin")).unwrap();
-    twin.set_modified(std::time::UNIX_EPOCH).unwrap();
+    twin.set_permissions(Permissions::from_mode(0o700)).unwrap();
     case.expect("pack run", 2, "the replay differs");
     fs::write(case.inputs.join("greeting"), "new").unwrap();
     case.expect("pack run", 2, "greeting has changed");

@@ -96,7 +96,7 @@ fn full_cache_evicts_only_its_own_files() {
 #[test]
 fn set_up_sees_every_change_of_a_real_file() {
     let text = format!(
-        "{IDLE}setup = 'cd {{dir}}; cat file; stat -c %a:%Y file; readlink link; echo listed/*'"
+        "{IDLE}setup = 'cd {{dir}}; cat file; stat -c %a file; readlink link; echo listed/*'"
     );
     let Some((system, dir)) = system("outdated", &text) else {
         return;
@@ -108,10 +108,9 @@ fn set_up_sees_every_change_of_a_real_file() {
             "echo two > new; chmod 644 new; touch -d @1 new; mv new file",
             "two",
         ),
-        ("touch -d @2 file", "644:2"),
-        ("chmod 600 file", "600:2"),
+        ("chmod 600 file", "600"),
         ("ln -sf second link", "second"),
-        ("mkdir listed/__pycache__", "listed/__pycache__"),
+        ("mkdir listed/new", "listed/new"),
     ] {
         let changed = Command::new("sh")
             .current_dir(&dir)

@@ -158,6 +158,10 @@ impl Kind {
 }
 
 impl Inode {
+    /// The entry of a temporary directory that leads to the checkout's real path. A checkout elsewhere
+    /// has none, so it takes no number from the sequence, and no listing or link count shows it.
+    pub(crate) const UNLISTED: InodeId = (Volume::Host, 1);
+
     /// Creates an inode of root without a name. All of its times are the Unix time `wall_ns`.
     pub(crate) fn new(id: InodeId, kind: Kind, mode: u32, wall_ns: u64) -> Rc<Inode> {
         Rc::new(Inode {
@@ -254,7 +258,9 @@ impl Inode {
                     && self.links.get() > 0 =>
             {
                 let entries = directory.entries.values();
-                2 + entries.filter(|entry| entry.is_directory()).count() as u32
+                2 + entries
+                    .filter(|entry| entry.is_directory() && entry.id != Inode::UNLISTED)
+                    .count() as u32
             }
             _ => self.links.get(),
         }

@@ -47,9 +47,21 @@ pub trait Lower {
 /// Names a [`Lower`] file in a [`Snapshot`](super::Snapshot).
 #[derive(Serialize, Deserialize)]
 pub enum LowerKey {
-    Path(PathBuf),
+    Path(PathBuf, View),
     /// An index into the files of the machine's image.
     Image(usize),
+}
+
+/// How much of its metadata a real file keeps.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum View {
+    /// The mode and the time. The owner is root.
+    Plain,
+    /// For the user's files on a machine without an image: whether a file is executable, and whether
+    /// it is private, which servers demand of their keys.
+    Checkout,
+    /// Only whether it is executable, because the host's umask could lock out a container's user.
+    Bind(Owner),
 }
 
 /// The initial state of an inode that shows a [`Lower`] file.

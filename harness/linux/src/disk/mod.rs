@@ -31,7 +31,7 @@ pub use durability::WHOLE_FILE;
 pub use export::below;
 pub(crate) use inode::Link;
 pub use inode::{Device, Directory, Inode, InodeId, Kind, Name, Owner, Volume};
-pub use lower::{Attributes, Lower, LowerKey};
+pub use lower::{Attributes, Lower, LowerKey, View};
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 pub use snapshot::Snapshot;
 pub use states::{PowerCutState, Unsynced};

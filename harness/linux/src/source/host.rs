@@ -1,9 +1,10 @@
 //! Reads the files of the real machine.
 
-use super::Metadata;
+use super::{Metadata, bytecode};
 use gamekeeper_io::time::NS_PER_S;
 use gamekeeper_reports::output::is_output;
 use gamekeeper_world::lock;
+use nix::errno::Errno;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -27,6 +28,9 @@ struct Version {
 static HASHES: Mutex<BTreeMap<Version, String>> = Mutex::new(BTreeMap::new());
 
 pub fn convert(path: &Path, real: &fs::Metadata) -> io::Result<Metadata> {
+    if bytecode::is_incidental(path) {
+        return Err(Errno::ENOENT.into());
+    }
     let mode = real.mode() & 0o7777;
     Ok(if real.is_dir() {
         Metadata::Directory { mode }
@@ -50,7 +54,7 @@ pub fn convert(path: &Path, real: &fs::Metadata) -> io::Result<Metadata> {
 pub fn list(directory: &Path) -> io::Result<Vec<OsString>> {
     let entries = fs::read_dir(directory)?
         .flatten()
-        .filter(|it| !is_output(it));
+        .filter(|it| !is_output(it) && !bytecode::is_incidental(&it.path()));
     let mut names = Vec::from_iter(entries.map(|entry| entry.file_name()));
     names.sort();
     Ok(names)

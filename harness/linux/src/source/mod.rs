@@ -4,6 +4,7 @@
 //! Every access to an input goes through a [`Source`]. That makes the list of a run's inputs
 //! complete, and keeps the host's files from the replay of an archive. All paths are absolute.
 
+pub(crate) mod bytecode;
 mod host;
 mod image;
 mod layers;
@@ -123,7 +124,8 @@ impl Source {
         }
     }
 
-    /// Returns the sorted names in a directory, without the simulator's own output.
+    /// Returns the sorted names in a directory, without the simulator's own output and
+    /// incidental bytecode.
     pub fn list(&self, path: &Path) -> io::Result<Vec<OsString>> {
         match self {
             Source::Host => host::list(path),

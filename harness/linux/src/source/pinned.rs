@@ -48,15 +48,10 @@ impl EntryType {
 #[derive(Default)]
 pub struct Pinned {
     pub listings: BTreeMap<PathBuf, BTreeMap<OsString, Option<EntryType>>>,
-    /// The paths that stay missing, even if they are looked up by name.
-    pub missing: BTreeSet<PathBuf>,
 }
 
 impl Pinned {
     pub(super) fn look_up(&self, path: &Path) -> io::Result<Metadata> {
-        if self.missing.contains(path) {
-            return Err(Errno::ENOENT.into());
-        }
         let real = fs::symlink_metadata(path).and_then(|it| host::convert(path, &it));
         let real_type = real.as_ref().ok().and_then(EntryType::of);
         match self.listed_type(path) {

@@ -1,9 +1,9 @@
 //! Implements [`Lower`] for real files and for images, and turns lower files into inodes.
 
 use super::{Media, Result};
-use crate::disk::{Attributes, Inode, Kind, Lower, LowerKey, Name, Owner, Volume};
+use crate::disk::{Attributes, Inode, Kind, Lower, LowerKey, Name, Owner, View, Volume};
 use crate::inputs::Inputs;
-use crate::source::{FileId, FileKind, Latin1, Metadata, ROOT, Rootfs};
+use crate::source::{FileId, FileKind, Latin1, Metadata, ROOT, Rootfs, bytecode};
 use gamekeeper_io::time::NS_PER_S;
 use nix::errno::Errno;
 use std::cell::RefCell;
@@ -15,26 +15,42 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The modification time of real directories, of symbolic links and of every file in a bind mount,
+/// The modification time of real directories, of symbolic links and of the user's own files,
 /// because real times differ between checkouts. Some programs take the time 0 for a missing file.
 const FIXED_MODIFIED_NS: u64 = 1_000_000_000 * NS_PER_S;
-
-/// How much of its metadata a real file keeps.
-#[derive(Clone, Copy)]
-pub(super) enum View {
-    /// The mode and the time. The owner is root.
-    Plain,
-    /// The time. The mode is normalised, because the host's umask could lock out a container's user.
-    Container,
-    /// Only whether it is executable.
-    Bind(Owner),
-}
 
 /// A path on the host, or in a packed run.
 struct RealFile {
     inputs: Rc<RefCell<Inputs>>,
     path: PathBuf,
     view: View,
+}
+
+impl RealFile {
+    /// True if Python may compare the file's time with that in installed bytecode.
+    fn may_have_bytecode(&self) -> bool {
+        if self.path.extension() != Some("py".as_ref()) {
+            return false;
+        }
+        let cache = self.path.with_file_name(bytecode::CACHE);
+        let mut inputs = self.inputs.borrow_mut();
+        inputs.record(&cache);
+        inputs.source.symlink_metadata(&cache).is_ok()
+    }
+
+    /// Adapts a link to the checkout's mount. Only a link that leaves the checkout has a real path.
+    fn link_target(&self, target: PathBuf) -> PathBuf {
+        let inputs = self.inputs.borrow();
+        if self.view != View::Checkout || !self.path.starts_with(&inputs.checkout) {
+            return target;
+        }
+        let real = self.path.with_file_name(&target);
+        match inputs.mounted_path(&real) {
+            Some(_) if target.is_relative() => target,
+            Some(mounted) => mounted,
+            None => real,
+        }
+    }
 }
 
 impl Lower for RealFile {
@@ -51,35 +67,46 @@ impl Lower for RealFile {
             Metadata::File {
                 mode,
                 len,
-                modified_ns,
-            } => (Kind::lower_file(self, len), mode, modified_ns),
+                mut modified_ns,
+            } => {
+                if view != View::Plain && !self.may_have_bytecode() {
+                    modified_ns = FIXED_MODIFIED_NS;
+                }
+                (Kind::lower_file(self, len), mode, modified_ns)
+            }
             Metadata::Symlink { target } => (
-                Kind::Symlink(target.into_os_string().into_vec()),
+                Kind::Symlink(self.link_target(target).into_os_string().into_vec()),
                 0o777,
                 FIXED_MODIFIED_NS,
             ),
             Metadata::Special => return None,
         };
-        let mut attributes = Attributes {
+        let mode = match view {
+            View::Plain => mode,
+            View::Checkout if matches!(kind, Kind::File(_)) && mode & 0o007 == 0 => mode & 0o700,
+            _ if mode & 0o100 == 0 => 0o644,
+            _ => 0o755,
+        };
+        let owner = match view {
+            View::Bind(owner) => owner,
+            View::Plain | View::Checkout => Owner::ROOT,
+        };
+        Some(Attributes {
             kind,
             mode,
-            owner: Owner::ROOT,
+            owner,
             modified_ns,
-        };
-        if !matches!(view, View::Plain) {
-            attributes.mode = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
-        }
-        if let View::Bind(owner) = view {
-            attributes.owner = owner;
-            attributes.modified_ns = FIXED_MODIFIED_NS;
-        }
-        Some(attributes)
+        })
     }
 
     fn names(&self) -> Result<Vec<Name>> {
         let mut inputs = self.inputs.borrow_mut();
         inputs.record_listing(&self.path);
-        let names = inputs.source.list(&self.path).or(Err(Errno::EACCES))?;
+        let mut names = inputs.source.list(&self.path).or(Err(Errno::EACCES))?;
+        // A clone and an unpacked archive of the same commit must look alike.
+        if self.view != View::Plain && self.path == inputs.checkout {
+            names.retain(|name| name != ".git");
+        }
         Ok(names.into_iter().map(OsString::into_vec).collect())
     }
 
@@ -110,7 +137,7 @@ impl Lower for RealFile {
     }
 
     fn key(&self) -> LowerKey {
-        LowerKey::Path(self.path.clone())
+        LowerKey::Path(self.path.clone(), self.view)
     }
 }
 
@@ -172,14 +199,6 @@ impl Lower for ImageFile {
 }
 
 impl Media {
-    fn view(&self) -> View {
-        if self.image.is_some() {
-            View::Container
-        } else {
-            View::Plain
-        }
-    }
-
     fn real_file(&self, path: PathBuf, view: View) -> Rc<dyn Lower> {
         Rc::new(RealFile {
             inputs: self.inputs.clone(),
@@ -198,7 +217,7 @@ impl Media {
 
     pub(super) fn find_lower(&self, key: &LowerKey) -> Rc<dyn Lower> {
         match key {
-            LowerKey::Path(path) => self.real_file(path.clone(), self.view()),
+            LowerKey::Path(path, view) => self.real_file(path.clone(), *view),
             LowerKey::Image(id) => image_file(
                 self.image
                     .as_ref()
@@ -210,8 +229,20 @@ impl Media {
 
     /// Creates an inode for a real file or directory, which is copy-on-write on a writable volume.
     /// Fails with `ENOENT` also for a device, a socket and a named pipe.
-    pub fn import_real(&self, volume: Volume, path: &Path) -> Result<Rc<Inode>> {
-        self.import(volume, self.find_real(path, self.view())?)
+    pub fn import_real(&self, volume: Volume, path: &Path, view: View) -> Result<Rc<Inode>> {
+        self.import(volume, self.find_real(path, view)?)
+    }
+
+    /// Creates the one inode of a machine that only a lookup of its name reveals.
+    pub fn import_unlisted(&self, path: &Path) -> Result<Rc<Inode>> {
+        let lower = self.find_real(path, View::Plain)?;
+        let real = lower.describe().ok_or(Errno::ENOENT)?;
+        Ok(Inode::new(
+            Inode::UNLISTED,
+            real.kind,
+            real.mode,
+            real.modified_ns,
+        ))
     }
 
     /// Creates an inode for the real root directory.

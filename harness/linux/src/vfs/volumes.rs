@@ -5,9 +5,9 @@
 //! a power cut. No fault may affect the data of the other machines, so each of their changes is
 //! durable immediately. A volume without a disk loses nothing.
 
-use super::lower::{View, image_file};
+use super::lower::image_file;
 use super::{Installer, Media, Result};
-use crate::disk::{Disk, Inode, InodeId, Kind, Owner, Place, Volume};
+use crate::disk::{Disk, Inode, InodeId, Kind, Owner, Place, View, Volume};
 use crate::source::{FileId, Rootfs};
 use gamekeeper_world::HostId;
 use std::cell::{Cell, RefCell};

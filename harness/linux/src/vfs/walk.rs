@@ -219,6 +219,7 @@ impl FileSystem {
             (b"..".to_vec(), directory.parent().inode),
         ];
         entries.extend(inode.directory()?.borrow().entries.clone());
+        entries.retain(|(name, it)| it.id != Inode::UNLISTED || matches!(&name[..], b"." | b".."));
         if let Some(generator) = context.generator_of(directory) {
             for name in generator.names(directory) {
                 if inode.entry(&name).is_none()

@@ -10,9 +10,10 @@ relocate() {
     after='($|[^[:alnum:]_.-])'
     # Each rule is applied twice, because two matches can share a separator.
     system="s#$before$system_pattern(\$|[^[:alnum:]_./-]|/[^.]|/\\.[^.])#\\1@ROOT@_/.system\\2#g"
+    above="s#$before$checkout_pattern/#\\1@ROOT@_/.checkout/#g"
     paths="s#$before($path_pattern)$after#\\1@ROOT@_\\2\\3#g"
     address="s#$before$address_pattern$after#\\1127.0.0.1\\2#g"
-    sed -E "$system; $system; $paths; $paths; $address; $address; s#@ROOT@_#$root#g" "$@"
+    sed -E "$system; $system; $above; $paths; $paths; $address; $address; s#@ROOT@_#$root#g" "$@"
 }
 relocated() { printf '%s\n' "$1" | relocate; }
 
@@ -34,6 +35,7 @@ find "$root" -type l -lname '/*' | while IFS= read -r link; do
     ln -sfT "$(relocated "$(readlink "$link")")" "$link"
 done
 cp -a "${SYSTEM_DIR:-$state/../system}/." "$root/.system"
+ln -s "$checkout" "$root/.checkout"
 mkdir -p "$root$directory"
 cd "$root$directory"
 for file in "$state"/../copy/* "$state"/../copy/.[!.]*; do

@@ -7,6 +7,7 @@ use crate::run::recorder::Launch;
 use crate::spec::image::{ASSERTIONS, SDK_OUTPUT, text_mode};
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::disk::below;
+use gamekeeper_linux::inputs::CHECKOUT_MOUNT;
 use gamekeeper_runner::scenario::quoted;
 use std::path::Path;
 
@@ -52,10 +53,9 @@ pub(super) fn generate(spec: &SystemSpec, launch: &Launch) -> String {
         ("command", &node.main_command().to_script()),
         ("directory", &data[0]),
         ("path_pattern", &patterns.join("|")),
-        (
-            "system_pattern",
-            &pattern(&spec.directory().to_string_lossy()),
-        ),
+        ("system_pattern", &pattern(&spec.mounted_directory())),
+        ("checkout_pattern", &pattern(CHECKOUT_MOUNT)),
+        ("checkout", &spec.inputs.checkout.display().to_string()),
         ("address_pattern", &pattern(&launch.ip.to_string())),
     ] {
         script += &format!("{name}={}\n", quoted(value));

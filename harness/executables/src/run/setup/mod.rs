@@ -169,7 +169,7 @@ impl<'a> Request<'a> {
         let settings = &self.scenario.settings;
         let host = self.host();
         let ip = Ipv4Addr::new(10, 0, 0, self.index as u8 + 1);
-        let node = node.expand(&placeholders(spec, settings, node, &host, ip));
+        let node = node.expand(&placeholders(spec, settings, &host, ip));
         let key = serde_json::json!({
             "simulator": *REVISION,
             "platform": *HOST,

@@ -4,7 +4,6 @@ use super::member::{Member, Service};
 use crate::run::engine::Engine;
 use crate::run::output::Transcript;
 use crate::run::scenario::{Settings, faults_end_ms};
-use crate::spec::container::SYSTEM_DIRECTORY;
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::spec::machine::{MachineSpec, Role, setting_text};
 use crate::spec::start::FirstStart;
@@ -100,7 +99,7 @@ pub(super) fn create_members(
             ip,
             spec,
         } = *place;
-        let placeholders = placeholders(system, &scenario.settings, spec, name, ip);
+        let placeholders = placeholders(system, &scenario.settings, name, ip);
         let mut spec = if spec.has_built_in_placeholders {
             spec.expand(&placeholders)
         } else {
@@ -146,20 +145,15 @@ pub(super) fn create_members(
 pub fn placeholders(
     spec: &SystemSpec,
     settings: &Settings,
-    machine: &MachineSpec,
     host: &str,
     ip: Ipv4Addr,
 ) -> Vec<(String, String)> {
     let [.., id] = ip.octets();
-    let directory = match machine.container {
-        Some(_) => SYSTEM_DIRECTORY.into(),
-        None => spec.directory().display().to_string(),
-    };
     let built_in = [
         ("id", id.to_string()),
         ("host", host.into()),
         ("ip", ip.to_string()),
-        ("dir", directory),
+        ("dir", spec.mounted_directory()),
     ];
     // The settings come first, because their values may contain the other placeholders.
     (settings.values.iter())

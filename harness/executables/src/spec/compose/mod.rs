@@ -32,7 +32,7 @@ use std::sync::Arc;
 type Result<T> = std::result::Result<T, String>;
 
 /// The keys of a system file that describe what the services do instead.
-const REPLACED_KEYS: [&str; 4] = ["server", "client", "test", "copy"];
+const REPLACED_KEYS: [&str; 5] = ["server", "client", "test", "copy", "root"];
 
 /// Compose retries no set-up, and a Compose file states neither checks nor roles.
 const ADVICE: Advice = Advice {

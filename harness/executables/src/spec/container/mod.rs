@@ -19,9 +19,6 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where a machine with an image sees the directory of the system file. Its real path could hide
-/// files of the image.
-pub const SYSTEM_DIRECTORY: &str = "/sim";
 /// Starts the name of a cached [`Unpacked`], and contains the version of its format.
 const CACHE_PREFIX: &str = "image-2-";
 const ARCHIVE_SUFFIXES: [&str; 4] = [".tar", ".tar.gz", ".tgz", ".tar.zst"];

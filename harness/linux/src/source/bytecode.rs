@@ -1,0 +1,82 @@
+//! Decides which of Python's bytecode on the host is visible.
+//!
+//! A native run leaves bytecode beside the user's sources. It saves system calls, and so would change
+//! every seed. The bytecode of installed packages stays, because each start would compile them again.
+
+use gamekeeper_world::lock;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+pub const CACHE: &str = "__pycache__";
+/// The second word of a file that Python validates by the hash of its source (PEP 552).
+const CHECKED_HASH: [u8; 4] = [3, 0, 0, 0];
+
+/// Whether a directory holds installed modules. Every start of a machine asks again.
+static INSTALLED: Mutex<BTreeMap<PathBuf, bool>> = Mutex::new(BTreeMap::new());
+
+/// Returns `a/b.py` for `a/__pycache__/b.cpython-311.pyc`.
+pub fn source_of(path: &Path) -> Option<PathBuf> {
+    let cache = path.parent().filter(|it| it.ends_with(CACHE))?;
+    let (module, _) = path.file_name()?.to_str()?.split_once('.')?;
+    Some(cache.with_file_name(format!("{module}.py")))
+}
+
+/// True for a cache directory, or a file in one, that no installer has written.
+pub(super) fn is_incidental(path: &Path) -> bool {
+    let Some(cache) = path.ancestors().take(2).find(|it| it.ends_with(CACHE)) else {
+        return false;
+    };
+    if cache.parent().is_some_and(is_installed) {
+        false
+    } else if path == cache {
+        !entries(cache).any(|file| has_checked_hash(&file))
+    } else {
+        !has_checked_hash(path)
+    }
+}
+
+fn has_checked_hash(path: &Path) -> bool {
+    let mut flags = [0; 4];
+    path.is_file()
+        && File::open(path).is_ok_and(|file| file.read_exact_at(&mut flags, 4).is_ok())
+        && flags == CHECKED_HASH
+}
+
+fn is_installed(directory: &Path) -> bool {
+    *lock(&INSTALLED).entry(directory.into()).or_insert_with(|| {
+        directory.canonicalize().is_ok_and(|directory| {
+            directory.ancestors().any(is_library)
+                || directory.ancestors().any(|it| has_record(it, &directory))
+        })
+    })
+}
+
+/// True for the directories of an interpreter, a virtual environment and the distribution.
+fn is_library(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let parent = path.parent().unwrap_or(path);
+    let is_in_lib = parent.ends_with("lib") || parent.ends_with("lib64");
+    is_in_lib && (name.starts_with("python3") || name.starts_with("pypy3"))
+        || matches!(&*name, "site-packages" | "dist-packages")
+        || matches!(path.to_str(), Some("/usr/lib" | "/usr/share"))
+}
+
+/// True if `pip install --target TARGET` has put a file into `directory`.
+fn has_record(target: &Path, directory: &Path) -> bool {
+    let is_in_directory = |line: &str| {
+        let file = line.split(',').next().unwrap_or_default();
+        target.join(file).parent() == Some(directory)
+    };
+    entries(target)
+        .filter(|it| it.extension() == Some("dist-info".as_ref()))
+        .filter_map(|it| fs::read_to_string(it.join("RECORD")).ok())
+        .any(|record| record.lines().any(is_in_directory))
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
+}
