@@ -1,9 +1,8 @@
 //! The *conductor*: the event loop of a run. It advances the parts of the run in a fixed order, and
 //! passes each event of a kernel to the part that it concerns. The phases say for how long.
 
-use crate::run::crash_points::CrashPoints;
 use crate::run::engine::Engine;
-use crate::run::faults::Faults;
+use crate::run::faults::{Faults, Triggers};
 use crate::run::health::Probe;
 use crate::run::job::{Exit, Job, ProcessEvidence};
 use crate::run::judge::evidence::{command_failure, not_simulated};
@@ -62,20 +61,17 @@ impl<'a> Conductor<'a> {
         tracer: Rc<Tracer>,
         observation: &Observation,
     ) -> Conductor<'a> {
-        let crash_points = Rc::new(CrashPoints::new(scenario.seed));
+        let triggers = Triggers::new(scenario.seed);
         let sites = Rc::new(Sites::default());
-        let policies: Vec<Rc<dyn FaultPolicy>> = vec![crash_points.clone(), sites.clone()];
+        let policies: Vec<Rc<dyn FaultPolicy>> = vec![
+            triggers.crash_points.clone(),
+            triggers.aimed_cuts.clone(),
+            sites.clone(),
+        ];
         let mut engine = Engine::new(spec, scenario, world.clone(), tracer, policies, observation);
         let recorder = observation.recorder.clone();
         let supervisor = Supervisor::new(spec, scenario, &mut engine, recorder.clone());
-        let faults = Faults::new(
-            spec,
-            scenario,
-            world,
-            engine.machines(),
-            crash_points,
-            recorder,
-        );
+        let faults = Faults::new(spec, scenario, world, engine.machines(), triggers, recorder);
         Conductor {
             spec,
             scenario,

@@ -105,6 +105,7 @@ impl FaultPolicy for CrashPoints {
                 .map(|it| it.with_detail(&describe(sync))),
             FaultPoint::UnsyncedMessage => countdown.send_with_unsynced_changes(),
             FaultPoint::StallEnded => countdown.end_stall(),
+            FaultPoint::Renamed { .. } | FaultPoint::Removed(_) => None,
         };
         kill.inspect(|it| it.request(machine)).is_some()
     }

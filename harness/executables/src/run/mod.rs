@@ -9,11 +9,12 @@
 //! | `engine` | runs the kernels within a budget |
 //! | `supervisor` | starts, stops and restarts the commands of the machines |
 //! | `operator`, `health`, `test_commands` | run further jobs on those machines |
-//! | `faults`, `crash_points`, `sites` | inject faults at planned times, at random calls and at counted calls |
+//! | `faults`, `crash_points`, `sites`, `aimed_cuts` | inject faults at planned times, at random calls, at counted calls and in states of a disk |
 //! | `output` | reads what processes print |
 //! | `judge`, `properties`, `history`, `answers`, `assertions` | decide the verdict |
 //! | `observation`, `observers`, `recorder` | show a replay to a subcommand |
 
+pub mod aimed_cuts;
 pub mod answers;
 pub mod assertions;
 pub mod attempts;

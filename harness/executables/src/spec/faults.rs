@@ -4,7 +4,7 @@ use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
-pub(super) const DEFAULT_FAULTS: [FaultKind; 29] = [
+pub(super) const DEFAULT_FAULTS: [FaultKind; 31] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
@@ -25,6 +25,8 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 29] = [
     FaultKind::KillAll,
     FaultKind::CrashLoop,
     FaultKind::KillAt,
+    FaultKind::JournalStall,
+    FaultKind::ZeroedAppend,
     FaultKind::Pause,
     FaultKind::Stall,
     FaultKind::SlowCpu,
@@ -84,6 +86,8 @@ impl SkippedFaults {
     pub(super) fn has_kind(&self, kind: FaultKind) -> bool {
         self.0.contains(&Skip::Kind(kind))
             || KILL_FAULTS.contains(&kind) && KILL_MODES.iter().all(|it| self.has_mode(*it))
+            || kind.is_aimed_cut()
+                && (self.has_mode(KillMode::PowerLoss) || self.has_kind(FaultKind::KillAt))
     }
 
     /// True if no scenario, whether generated or written, may kill a server in this way.

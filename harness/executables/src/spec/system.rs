@@ -324,6 +324,15 @@ impl SystemSpec {
             && (theme != Theme::Outages || self.servers().count() > 1)
     }
 
+    /// True if the warm-up waits for something that shows the servers to have started.
+    pub fn starts_before_warmup(&self) -> bool {
+        match self.first_start {
+            FirstStart::Declared => self.ready.is_some() || self.has(Role::Setup),
+            FirstStart::Protected => true,
+            FirstStart::WithFaults => false,
+        }
+    }
+
     pub fn theme_of(&self, seed: u64) -> Theme {
         let themes = Vec::from_iter(self.themes.iter().filter(|theme| self.suits(**theme)));
         *themes[(seed % themes.len() as u64) as usize]

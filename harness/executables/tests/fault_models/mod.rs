@@ -36,6 +36,7 @@ fn scenario_with_a_skipped_mode_is_rejected() {
     };
     for text in [
         "plan = [{ at_ms = 0, fault = { kind = 'kill-all', mode = 'power-cut' } }]",
+        "plan = [{ at_ms = 0, for_ms = 9, fault = { kind = 'zeroed-append', target = 'leader' } }]",
         "site_faults = [{ server = 1, at = 'end', fault = { power-cut = 'all-lost' } }]",
     ] {
         let file = ScenarioFile::parse(text).unwrap();

@@ -132,3 +132,58 @@ fn datagram_faults_hit_both_directions_spare_loopback_and_end() {
         );
     }
 }
+
+#[test]
+fn aimed_cuts_are_generated_unless_they_are_skipped() {
+    for (skipped, expected) in [
+        ("", [true, true]),
+        ("'journal-stall'", [false, true]),
+        ("'zeroed-append'", [true, false]),
+        ("'power-cut'", [false, false]),
+        ("'kill-at'", [false, false]),
+    ] {
+        let text = format!("skip_faults = [{skipped}]\n{IDLE}");
+        let Some((system, _)) = system("aimed-plans", &text) else {
+            return;
+        };
+        let faults = (0..20).flat_map(|seed| system.generate(seed, INTENSITY_NORMAL).plan);
+        let kinds = Vec::from_iter(faults.map(|it| it.fault.kind()));
+        let found =
+            [FaultKind::JournalStall, FaultKind::ZeroedAppend].map(|it| kinds.contains(&it));
+        assert_eq!(found, expected, "{skipped}");
+    }
+}
+
+#[test]
+fn clean_restart_comes_as_soon_as_the_servers_have_started() {
+    for (setup, warmup_ms) in [("", 2_000), ("[setup]\ncommand = 'true'", 1)] {
+        let Some((system, _)) = system("clean-restart", &format!("{IDLE}count = 3\n{setup}"))
+        else {
+            return;
+        };
+        let is_stop = |it: &&PlannedFault| it.at_ms == 0 && it.fault.kind() == FaultKind::Terminate;
+        let scenarios = (0..50).map(|seed| system.generate(seed, INTENSITY_NORMAL));
+        let chosen =
+            Vec::from_iter(scenarios.filter(|it| it.plan.iter().filter(is_stop).count() == 3));
+        assert!(chosen.len() >= 5);
+        assert!(chosen.iter().all(|it| it.phases.warmup_ms == warmup_ms));
+    }
+}
+
+#[test]
+fn clocks_jump_early_in_runs_without_kills() {
+    let text = format!("phases.faults_ms = 8000\n{IDLE}");
+    let Some((system, _)) = system("quiet-clocks", &text) else {
+        return;
+    };
+    let is_quiet = |plan: &Vec<PlannedFault>| {
+        plan.iter()
+            .any(|it| it.fault.kind() == FaultKind::WallJump && it.at_ms <= 2_000)
+            && plan
+                .iter()
+                .all(|it| it.fault.kill_mode().is_none() || it.at_ms > 6_000)
+    };
+    let plans = (0..100).map(|seed| system.generate(seed, INTENSITY_NORMAL).plan);
+    let count = plans.filter(is_quiet).count();
+    assert!(count >= 8, "{count}");
+}

@@ -2,6 +2,7 @@
 
 use super::{planned, run, system};
 use gamekeeper_executables::Executables;
+use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::plan::{Fault, StallPlace};
 use gamekeeper_runner::scenario::INTENSITY_NORMAL;
@@ -246,4 +247,62 @@ fn failed_sync_is_reported_once_to_each_open_file() {
     )
     .trace;
     assert!(trace.contains("| other=-1 again=0"), "{trace}");
+}
+
+/// Runs `twins/aimed.c` under both disk models, with a clean restart and a fault that is armed
+/// beyond the fault phase. The twin must survive `cuts` power cuts.
+fn assert_aimed(bug: &str, fault: &str, cuts: u64) {
+    let plan = format!(
+        "{{ at_ms = 0, for_ms = 99000, fault = {{ target = 'server 1', {fault} }} }},
+        {{ at_ms = 0, fault = {{ kind = 'terminate', target = 'server 1' }} }}"
+    );
+    for (argument, verdict, cuts) in [
+        (bug, "invalid: server crashed", 1),
+        ("correct", "valid", cuts),
+    ] {
+        let Some(system) = compile(&format!("{bug}-{argument}"), "aimed", argument, RACE) else {
+            return;
+        };
+        let mut scenario = planned(&system, &plan);
+        let kind = scenario.plan[0].fault.kind().to_string();
+        for model in [DiskModel::Ext4, DiskModel::Posix] {
+            scenario.settings.disk_model = model;
+            let run = system.run(&scenario, Keep::Everything);
+            let trace = &run.trace;
+            assert_eq!(run.outcome.verdict.to_string(), verdict, "{trace}");
+            assert_eq!(
+                *run.outcome.faults.get(&kind).unwrap_or(&0),
+                cuts,
+                "{trace}"
+            );
+        }
+    }
+}
+
+#[test]
+fn aimed_cut_undoes_only_an_overtaken_rename() {
+    assert_aimed("late-directory-sync", "kind = 'journal-stall'", 0);
+}
+
+#[test]
+fn aimed_cut_undoes_one_removal_per_pattern() {
+    assert_aimed("two-segments", "kind = 'journal-stall', at = 'removal'", 2);
+}
+
+#[test]
+fn aimed_cut_zeroes_an_append_after_a_clean_restart() {
+    assert_aimed("stale-marker", "kind = 'zeroed-append'", 1);
+}
+
+#[test]
+fn aimed_cut_ends_with_the_fault_phase() {
+    let Some(system) = compile("late-cut", "aimed", "two-segments", RACE) else {
+        return;
+    };
+    let plan = "{ at_ms = 0, for_ms = 99000, fault = { kind = 'journal-stall', target = 'server 1', at = 'removal' } }";
+    let mut scenario = planned(&system, plan);
+    scenario.phases.faults_ms = 190;
+    let run = system.run(&scenario, Keep::Everything);
+    assert_eq!(run.trace.matches("the journal stalls").count(), 1);
+    assert_eq!(run.outcome.crashes, 0, "{}", run.trace);
 }

@@ -232,6 +232,33 @@ impl Durability {
         unsynced
     }
 
+    /// The unsynced writes to each page that overlaps `bytes`.
+    fn dirty_within(&self, bytes: &Range<u64>) -> impl Iterator<Item = &VecDeque<PageWrite>> {
+        let pages = bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES);
+        self.dirty.range(pages).map(|(_, writes)| writes)
+    }
+
+    /// True if a sync of `bytes` would write one of these changes.
+    pub(super) fn has_writes(&self, bytes: &Range<u64>, changes: &Range<u64>) -> bool {
+        let mut writes = self.dirty_within(bytes).flatten();
+        writes.any(|it| changes.contains(&it.stamp.sequence))
+    }
+
+    /// Predicts whether [`Self::sync`] of `bytes` needs the journal to commit one of these changes.
+    pub(super) fn needs_commit(&self, bytes: &Range<u64>, changes: &Range<u64>) -> bool {
+        let is_among = |stamp: Stamp| changes.contains(&stamp.sequence);
+        let resizes = |it: &Resize| it.kind != ResizeKind::Flush && is_among(it.stamp);
+        let grows = |it: &PageWrite| it.range().end > self.durable.len && is_among(it.stamp);
+        let allocates = |it: &PageWrite| {
+            !self.written.contains(&(it.offset / PAGE_BYTES)) && is_among(it.stamp)
+        };
+        changes.contains(&self.created)
+            || self.resizes.iter().any(resizes)
+            || self
+                .dirty_within(bytes)
+                .any(|writes| allocates(&writes[0]) || writes.iter().any(grows))
+    }
+
     pub(super) fn is_dirty(&self, offset: u64) -> bool {
         let mut writes = self.dirty.get(&(offset / PAGE_BYTES)).into_iter().flatten();
         writes.any(|write| write.range().contains(&offset))

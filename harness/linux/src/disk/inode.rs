@@ -194,6 +194,12 @@ impl Inode {
         matches!(&self.kind, Kind::File(contents) if contents.borrow().durable_size() == 0)
     }
 
+    /// True for a file that has durable data, and has grown since.
+    pub fn has_unsynced_append(&self) -> bool {
+        self.contents()
+            .is_some_and(|it| (1..it.size()).contains(&it.durable_size()))
+    }
+
     pub fn is_directory(&self) -> bool {
         matches!(self.kind, Kind::Directory(_))
     }

@@ -14,6 +14,7 @@ mod differential;
 mod durability;
 mod export;
 mod inode;
+mod journal;
 mod lower;
 mod sectors;
 #[cfg(test)]
@@ -31,6 +32,7 @@ pub use durability::WHOLE_FILE;
 pub use export::below;
 pub(crate) use inode::Link;
 pub use inode::{Device, Directory, Inode, InodeId, Kind, Name, Owner, Volume};
+pub use journal::StalledChange;
 pub use lower::{Attributes, Lower, LowerKey, View};
 pub use sectors::{PAGE_BYTES, SECTOR_BYTES};
 pub use snapshot::Snapshot;
@@ -197,6 +199,7 @@ pub struct Disk {
     pub loses_all: Cell<bool>,
     /// The result of the next power cut, if the scenario prescribes it.
     pub next_state: Cell<Option<PowerCutState>>,
+    stall: Cell<Option<journal::Stall>>,
     /// Whether a fault has ever corrupted a file.
     pub has_corrupt_files: Cell<bool>,
     /// The stamps of the changes since `committed`. Only the last stamp of each millisecond is
@@ -408,6 +411,7 @@ impl Disk {
     }
 
     pub fn finish_sync(&self, sync: PendingSync) {
+        self.note_overtaking(&sync);
         let mut commits = sync.commits;
         for mut contents in sync.inodes.iter().filter_map(|inode| inode.contents()) {
             let file = &mut contents.durability;
@@ -501,9 +505,10 @@ impl Disk {
     /// Simulates a power cut, after which everything on the disk is durable. Returns a description
     /// of each loss.
     pub fn lose_power(&self, true_ns: u64, rng: &mut RandomStream) -> Vec<String> {
+        let loses_all = self.loses_all.take();
         match self.next_state.take() {
             Some(state) => self.lose_power_as(true_ns, state),
-            None => self.lose_power_with(true_ns, &mut Sampler::new(rng, self.loses_all.take())),
+            None => self.lose_power_with(true_ns, &mut Sampler::new(rng, loses_all)),
         }
     }
 

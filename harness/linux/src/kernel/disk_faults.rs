@@ -3,7 +3,7 @@
 
 use super::ReadError;
 use super::machine::Machine;
-use crate::disk::{FileCorruption, SECTOR_BYTES};
+use crate::disk::{FileCorruption, PendingSync, SECTOR_BYTES};
 use crate::vfs::Location;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::random::RandomStream;
@@ -115,6 +115,11 @@ impl Machine {
     pub fn holds_syncs(&self) -> bool {
         let mut policies = self.hooks().fault_policies.iter();
         self.disk_faults().is_stuck || policies.any(|it| it.holds_syncs(self))
+    }
+
+    /// True while this sync cannot complete.
+    pub(super) fn holds_sync(&self, sync: &PendingSync) -> bool {
+        self.holds_syncs() || self.disk().awaits_journal(sync)
     }
 
     /// Counts a read of data on the disk, which fails if a read error is due.

@@ -101,7 +101,7 @@ impl Kernel {
         let known_failures = node.known_failures.get();
         self.runtime.sleep_until(Mono(sync.done_ns)).await;
         poll_fn(|cx| {
-            if self.machine.holds_syncs() {
+            if self.machine.holds_sync(&sync.pending) {
                 self.waiters.listen(cx.waker());
                 return Poll::Pending;
             }
@@ -337,7 +337,7 @@ impl Task {
             })
             .await;
         let responds = || {
-            if machine.holds_syncs() {
+            if machine.holds_sync(&sync.pending) {
                 fail(Errno::EAGAIN)
             } else {
                 Ok(())

@@ -121,6 +121,10 @@ pub enum Access {
 pub enum FaultPoint<'a> {
     /// A sync has begun, and nothing of it is durable yet.
     SyncBegun(&'a DiskOperation<'a>),
+    /// A file or a directory on the machine's own disk has been renamed.
+    Renamed { from: &'a [u8], to: &'a [u8] },
+    /// A file with durable data has been removed from the machine's own disk.
+    Removed(&'a [u8]),
     /// The machine has sent a message while its disk has unsynced changes.
     UnsyncedMessage,
     /// A stalled thread is about to continue.

@@ -3,7 +3,7 @@
 use super::abi::{TimeValue, Timespec};
 use super::credentials::{Credentials, optional_id};
 use super::descriptors::{Object, OpenFile, Output};
-use super::hooks::Access;
+use super::hooks::{Access, FaultPoint};
 use super::pipe::PipeEnd;
 use super::process::Process;
 use super::task::Task;
@@ -447,12 +447,19 @@ impl Task {
     pub(super) async fn sys_unlinkat(&self, at: At, flags: i32) -> Result {
         check_flags(flags, AT_REMOVEDIR)?;
         let entry = self.entry_to_change(at, Access::Metadata).await?;
+        let path = entry.path();
+        let has_data = entry
+            .inode()
+            .is_some_and(|it| matches!(it.kind, Kind::File(_)) && !it.is_new_file());
         let removed = self
             .kernel
             .fs
             .remove(&self.context(), &entry, flags & AT_REMOVEDIR != 0);
         removed.inspect_err(|errno| self.explain_read_only(&entry, *errno))?;
         self.kernel.notifier.report_removal(&entry);
+        if has_data && entry.parent.storage().has_faults() {
+            self.kernel.machine.pass(&FaultPoint::Removed(&path));
+        }
         Ok(0)
     }
 
@@ -462,6 +469,11 @@ impl Task {
         let from = self.resolve(from, Last::Name)?;
         let to = to?;
         check_depth(&to.parent.inode, from.inode().map_or(0, |it| it.height()))?;
+        // The rename changes the paths of both entries.
+        let renamed = FaultPoint::Renamed {
+            from: &from.path(),
+            to: &to.path(),
+        };
         match flags {
             0 | RENAME_NOREPLACE => {
                 self.kernel
@@ -477,6 +489,10 @@ impl Task {
             _ => return fail(Errno::EINVAL),
         }
         self.kernel.notifier.report_rename(&from, &to);
+        let is_same_file = from.inode().map(|it| it.id) == to.inode().map(|it| it.id);
+        if !is_same_file && to.parent.storage().has_faults() {
+            self.kernel.machine.pass(&renamed);
+        }
         Ok(0)
     }
 

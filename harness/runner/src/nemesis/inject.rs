@@ -34,8 +34,10 @@ impl Nemesis {
             during_ns: now_ns..now_ns + planned.for_ms * NS_PER_MS,
         };
         match self.try_inject(now_ns, planned, injector) {
-            // This fault is counted later, when the server reaches the crash point and is killed.
-            Ok(()) if matches!(fault, Fault::KillAt { .. }) => self.injected.push(injected),
+            // These faults are counted later, when they kill the server.
+            Ok(()) if matches!(fault, Fault::KillAt { .. }) || fault.kind().is_aimed_cut() => {
+                self.injected.push(injected)
+            }
             Ok(()) => {
                 self.counts.inject(fault.kind());
                 self.injected.push(injected);
@@ -199,6 +201,8 @@ impl Nemesis {
             | Fault::DropDatagrams { target, .. }
             | Fault::DuplicateDatagrams { target, .. }
             | Fault::ReorderDatagrams { target, .. }
+            | Fault::JournalStall { target, .. }
+            | Fault::ZeroedAppend { target }
             | Fault::SlowCpu { target, .. } => {
                 injector.inject_custom(self.resolve(*target), planned, random)?;
             }
@@ -358,6 +362,8 @@ impl Nemesis {
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
             | Fault::Pause { .. }
+            | Fault::JournalStall { .. }
+            | Fault::ZeroedAppend { .. }
             | Fault::Stall { .. }
             | Fault::SlowCpu { .. }
             | Fault::FsyncError { .. }

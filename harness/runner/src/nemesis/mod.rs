@@ -442,6 +442,20 @@ impl Nemesis {
         }
     }
 
+    /// Cuts the power of a running server for an [aimed](FaultKind::is_aimed_cut) fault.
+    pub fn cut_power(
+        &mut self,
+        now_ns: u64,
+        server: u16,
+        kind: FaultKind,
+        injector: &mut dyn FaultInjector,
+    ) {
+        self.counts.inject(kind);
+        let random = self.sample(now_ns / NS_PER_MS, kind);
+        let start_ns = now_ns + self.restart_ns;
+        self.kill(server, KillMode::PowerLoss, random, start_ns, injector);
+    }
+
     /// Ends all faults and restarts the servers that are down. With `bare_quorum`, some voters
     /// are killed or left down instead, but no more than the ensemble can tolerate losing. Returns
     /// the servers that must be available from now on.

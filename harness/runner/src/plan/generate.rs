@@ -331,6 +331,8 @@ impl PlanGenerator {
             | Fault::ReplaceDisk { .. }
             | Fault::Drift { .. }
             | Fault::NameOutage { .. }
+            | Fault::JournalStall { .. }
+            | Fault::ZeroedAppend { .. }
             | Fault::Stall { .. }
             | Fault::SlowCpu { .. }
             | Fault::Rollback { .. } => usual,
@@ -445,6 +447,8 @@ impl PlanGenerator {
             | FaultKind::DuplicateDatagrams
             | FaultKind::ReorderDatagrams
             | FaultKind::NameOutage
+            | FaultKind::JournalStall
+            | FaultKind::ZeroedAppend
             | FaultKind::Stall
             | FaultKind::SlowCpu
             | FaultKind::IoError

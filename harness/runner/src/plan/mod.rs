@@ -132,6 +132,17 @@ pub enum FileFault {
     Both,
 }
 
+/// The change of a directory at which [`Fault::JournalStall`] begins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NameChange {
+    /// The power fails only if a later write has become durable.
+    #[default]
+    Rename,
+    /// The removal of a file that has durable data.
+    Removal,
+}
+
 /// A point in the disk operations of a server at which it is killed.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, strum::Display,
@@ -295,6 +306,14 @@ pub enum Fault {
         #[serde(default = "once", skip_serializing_if = "is_once")]
         times: u64,
     },
+    /// Stalls the file system's journal at changes of directories, and undoes them by power cuts.
+    JournalStall {
+        target: Target,
+        #[serde(default)]
+        at: NameChange,
+    },
+    /// Cuts the power during syncs of appends, so that files have their new length but not the data.
+    ZeroedAppend { target: Target },
     /// Pauses a process and resumes it later.
     Pause { target: Target },
     /// Repeatedly stalls single threads while the others run.
@@ -433,6 +452,11 @@ pub enum Family {
 }
 
 impl FaultKind {
+    /// True for the kinds that cut the power when a disk is in a certain state.
+    pub fn is_aimed_cut(self) -> bool {
+        matches!(self, FaultKind::JournalStall | FaultKind::ZeroedAppend)
+    }
+
     /// True if the nemesis leaves the implementation of this kind to
     /// [`FaultInjector::inject_custom`](crate::nemesis::FaultInjector::inject_custom).
     pub fn is_custom(self) -> bool {
@@ -442,6 +466,8 @@ impl FaultKind {
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Action
+            | FaultKind::JournalStall
+            | FaultKind::ZeroedAppend
             | FaultKind::Stall
             | FaultKind::DropDatagrams
             | FaultKind::DuplicateDatagrams
@@ -505,6 +531,7 @@ impl Fault {
     pub fn kill_mode(&self) -> Option<KillMode> {
         let mut fault = match self {
             Fault::Action { interrupt, .. } => interrupt.as_ref()?.by.sample(1, 0).fault,
+            _ if self.kind().is_aimed_cut() => return Some(KillMode::PowerLoss),
             other => other.clone(),
         };
         fault.kill_mode_mut().copied()
@@ -535,6 +562,8 @@ impl Fault {
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
+            | Fault::JournalStall { .. }
+            | Fault::ZeroedAppend { .. }
             | Fault::Stall { .. }
             | Fault::SlowCpu { .. }
             | Fault::Pause { .. } => Family::Process,
@@ -613,6 +642,8 @@ impl Fault {
             | Fault::Kill { target, .. }
             | Fault::CrashLoop { target, .. }
             | Fault::KillAt { target, .. }
+            | Fault::JournalStall { target, .. }
+            | Fault::ZeroedAppend { target }
             | Fault::Pause { target }
             | Fault::Stall { target, .. }
             | Fault::SlowCpu { target, .. }

@@ -309,6 +309,8 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::Terminate { .. }
         | Fault::NameOutage { .. }
         | Fault::KillAll { .. }
+        | Fault::JournalStall { .. }
+        | Fault::ZeroedAppend { .. }
         | Fault::Pause { .. }
         | Fault::FsyncError { .. }
         | Fault::WriteError { .. }
@@ -430,6 +432,8 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::NameOutage { .. }
         | Fault::KillAt { .. }
         | Fault::Pause { .. }
+        | Fault::JournalStall { .. }
+        | Fault::ZeroedAppend { .. }
         | Fault::Stall { .. }
         | Fault::DropDatagrams { .. }
         | Fault::DuplicateDatagrams { .. }

@@ -2,6 +2,7 @@
 //! simulated world (`harness/world`), as for any other system under test.
 
 use super::disruptions::{Disruption, Disruptions};
+use crate::run::aimed_cuts::{Aim, AimedCuts};
 use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::{Occasion, Recorder};
 use crate::spec::system::SystemSpec;
@@ -14,7 +15,9 @@ use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
-use gamekeeper_runner::plan::{CrashPoint, Fault, FileFault, Interruption, KillMode, PlannedFault};
+use gamekeeper_runner::plan::{
+    CrashPoint, Fault, FaultKind, FileFault, Interruption, KillMode, PlannedFault,
+};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +29,21 @@ const SPARE_BYTES_MAX: u64 = 2048;
 
 fn index_of(server: u16) -> usize {
     usize::from(server) - 1
+}
+
+/// The fault policies by which the calls of a server time its planned kills.
+pub struct Triggers {
+    pub crash_points: Rc<CrashPoints>,
+    pub aimed_cuts: Rc<AimedCuts>,
+}
+
+impl Triggers {
+    pub fn new(seed: u64) -> Triggers {
+        Triggers {
+            crash_points: Rc::new(CrashPoints::new(seed)),
+            aimed_cuts: Rc::default(),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -61,6 +79,7 @@ pub struct Injector {
     /// The action in progress.
     pub action: Option<ActionRequest>,
     pub disruptions: Disruptions,
+    pub aimed_cuts: Rc<AimedCuts>,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
     may_lose_power: bool,
@@ -81,17 +100,18 @@ impl Injector {
         servers: &[Rc<Machine>],
         clients: Vec<HostId>,
         drifts: Vec<i64>,
-        crash_points: Rc<CrashPoints>,
+        triggers: Triggers,
         recorder: Option<Arc<Recorder>>,
     ) -> Injector {
         let hosts = servers.iter().map(|machine| machine.host).collect();
         let servers = Servers {
             machines: servers.to_vec(),
-            crash_points,
+            crash_points: triggers.crash_points,
         };
         Injector {
             action: None,
             disruptions: Disruptions::default(),
+            aimed_cuts: triggers.aimed_cuts,
             world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
             servers,
             may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
@@ -160,6 +180,12 @@ impl Injector {
         (1..=self.servers.machines.len() as u16).filter(move |id| *id != server)
     }
 
+    /// Returns a server whose power must fail now, and the kind of the fault.
+    pub fn take_aimed_cut(&self) -> Option<(u16, FaultKind)> {
+        let mut servers = (1..).zip(&self.servers.machines);
+        servers.find_map(|(id, machine)| Some((id, self.aimed_cuts.advance(machine)?)))
+    }
+
     /// Cancels the crash point of a machine.
     pub fn disarm(&self, machine: &Machine) {
         self.servers.crash_points.arm(machine, None);
@@ -170,6 +196,7 @@ impl Injector {
         self.world.heal();
         for machine in &self.servers.machines {
             *machine.disk_faults() = Default::default();
+            self.aimed_cuts.disarm(machine);
             machine.datagram_faults().clear();
             if std::mem::take(&mut *machine.cpu_faults()).is_active() {
                 machine.kernel().inspect(|kernel| kernel.reconsider_waits());
@@ -442,6 +469,13 @@ impl FaultInjector for Injector {
                 };
                 self.corruptions.insert(server, corruption);
                 self.corrupt_if_stopped(server);
+            }
+            Fault::JournalStall { at, .. } => {
+                self.aimed_cuts
+                    .arm(machine, Aim::Name(*at), until_ns, random)
+            }
+            Fault::ZeroedAppend { .. } => {
+                self.aimed_cuts.arm(machine, Aim::Append, until_ns, random)
             }
             Fault::BitRot { .. } => {
                 let flipped = machine.flip_bit(&mut fork(random, "bit rot"));

@@ -4,9 +4,8 @@ mod disruptions;
 mod injector;
 
 pub use disruptions::{Disruption, Disruptions};
-pub use injector::ActionRequest;
+pub use injector::{ActionRequest, Triggers};
 
-use crate::run::crash_points::CrashPoints;
 use crate::run::recorder::Recorder;
 use crate::run::scenario::{Settings, params};
 use crate::spec::machine::Role;
@@ -35,7 +34,7 @@ impl Faults {
         scenario: &Scenario<Settings>,
         world: World,
         machines: &[Rc<Machine>],
-        crash_points: Rc<CrashPoints>,
+        triggers: Triggers,
         recorder: Option<Arc<Recorder>>,
     ) -> Faults {
         let hosts: Vec<HostId> = machines.iter().map(|machine| machine.host).collect();
@@ -71,7 +70,7 @@ impl Faults {
                 &machines[..servers.len()],
                 clients,
                 drifts,
-                crash_points,
+                triggers,
                 recorder,
             ),
             world,
@@ -108,12 +107,18 @@ impl Faults {
 
     /// When [`Self::advance`] next has something to do.
     pub fn next_ns(&self) -> Option<u64> {
-        self.nemesis.next_ns()
+        let timers = [self.nemesis.next_ns(), self.injector.aimed_cuts.next_ns()];
+        timers.into_iter().flatten().min()
     }
 
     /// Begins and ends the faults that are due.
     pub fn advance(&mut self) {
-        self.nemesis.step(self.world.now_ns(), &mut self.injector);
+        let now_ns = self.world.now_ns();
+        self.nemesis.step(now_ns, &mut self.injector);
+        while let Some((server, kind)) = self.injector.take_aimed_cut() {
+            self.nemesis
+                .cut_power(now_ns, server, kind, &mut self.injector);
+        }
     }
 
     /// Begins a fault that is not in the plan.
@@ -129,6 +134,9 @@ impl Faults {
 
     /// Ends all faults, and restarts the servers that they have stopped.
     pub fn heal(&mut self) {
+        for kind in self.injector.aimed_cuts.unreached() {
+            self.skip(kind, "the disk did not reach a new state to aim at");
+        }
         self.nemesis.heal(&mut self.injector);
         self.injector.heal();
     }

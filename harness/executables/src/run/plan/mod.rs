@@ -2,6 +2,7 @@
 //! is killed every second never reaches a timeout, a compaction or a race.
 
 mod actions;
+mod aimed;
 mod corruption;
 mod disks;
 mod outages;
@@ -31,19 +32,23 @@ const DATAGRAM_FAULT_PERMILLE: u64 = 300;
 
 /// Adapts the phases that the system file asks for to the theme.
 pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
+    // A clean restart should precede the first write of a client, but not the start of a server.
+    let restarts_early = spec.starts_before_warmup() && aimed::has_clean_restart(scenario, spec);
+    let begins_early = matches!(
+        scenario.settings.theme,
+        Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
+    ) && fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE);
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(timeouts::phase_ms(spec)),
         Theme::Outages if scenario.intensity_permille > 0 => {
             phases.faults_ms = phases.faults_ms.max(outages::phase_ms(spec));
         }
-        Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
-            if fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE) =>
-        {
-            phases.faults_ms += phases.warmup_ms - NO_WARMUP_MS;
-            phases.warmup_ms = NO_WARMUP_MS;
-        }
         _ => {}
+    }
+    if restarts_early || begins_early {
+        phases.faults_ms += phases.warmup_ms - NO_WARMUP_MS;
+        phases.warmup_ms = NO_WARMUP_MS;
     }
 }
 
@@ -60,9 +65,12 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         rng,
         plan: Vec::new(),
     };
+    let is_starting = scenario.phases.warmup_ms == NO_WARMUP_MS && !spec.starts_before_warmup();
     // A server has one crash point at a time, and that of `rare_paths` also covers the first start.
-    if scenario.phases.warmup_ms == NO_WARMUP_MS && scenario.settings.theme != Theme::RarePaths {
+    if is_starting && scenario.settings.theme != Theme::RarePaths {
         disks::first_start(&mut planner);
+    } else if aimed::has_clean_restart(scenario, spec) {
+        aimed::clean_restart(&mut planner);
     }
     match scenario.settings.theme {
         Theme::Mixed => planner.mixed(),
@@ -85,6 +93,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         planner.disturb_datagrams();
     }
     turns::generate(&mut planner);
+    aimed::power_cuts(&mut planner);
     planner.plan.sort_by_key(|planned| planned.at_ms);
     planner.plan
 }

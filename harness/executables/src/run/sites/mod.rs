@@ -4,7 +4,7 @@
 
 mod recorder;
 
-pub use recorder::{Occurrence, Recorder, Site};
+pub use recorder::{Occurrence, Recorder, Site, file_pattern};
 
 use gamekeeper_linux::disk::PowerCutState;
 use gamekeeper_linux::kernel::hooks::{Access, Decision, FaultPolicy};

@@ -168,7 +168,7 @@ fn name_functions(stack: &[Location]) -> String {
 }
 
 /// Replaces the numbers, hashes and random parts of a path with `#`.
-fn file_pattern(path: &str) -> String {
+pub fn file_pattern(path: &str) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let mut pattern = String::new();
     for part in path.split_inclusive(is_separator) {
