@@ -257,7 +257,7 @@ fn assert_aimed(bug: &str, fault: &str, cuts: u64) {
         {{ at_ms = 0, fault = {{ kind = 'terminate', target = 'server 1' }} }}"
     );
     for (argument, verdict, cuts) in [
-        (bug, "invalid: server crashed", 1),
+        (bug, "invalid: server crashed", cuts.max(1)),
         ("correct", "valid", cuts),
     ] {
         let Some(system) = compile(&format!("{bug}-{argument}"), "aimed", argument, RACE) else {
