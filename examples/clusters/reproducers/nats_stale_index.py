@@ -1,0 +1,185 @@
+#!/usr/bin/env python3
+"""NATS JetStream: after one power cut, a replica lacks an acknowledged message.
+
+Versions  2.15.1.
+Promise   With three replicas and `sync_interval: always`, acknowledged messages survive a power cut.
+Observed  One replica responds "no message found" for the last message that was acknowledged before the power cut.
+Cause     A replica does not sync each append to the stream's block. ext4 can commit the new length before the data,
+          so a power cut leaves zeros at the end of the block. recoverFullState trusts index.db if the checksum in it
+          equals the block's last eight bytes. If index.db dates from when the block was empty, that checksum is zero
+          too. The server therefore accepts the stale index, and does not rebuild the stream's state.
+Remedy    Rebuild the state if index.db describes an empty block whose file is not empty. We have not tested a patch.
+Control   Removes index.db after the same power cut, which forces that rebuild.
+
+    sudo ./nats_stale_index.py PATH_OF_NATS_SERVER [--control]
+
+Server 1 uses ext4 in a loop device, with the default mount options (data=ordered, delayed allocation).
+The zeros come from ext4: this script writes to none of the server's data files.
+Exit code: 1 if the defect occurs, 0 if it does not, and 2 if the set-up fails.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+DIRECTORIES = {1: "disk/s1", 2: "s2", 3: "s3"}
+BLOCK = pathlib.Path("disk/s1/jetstream/$G/streams/log/msgs/1.blk")
+NO_MESSAGE_FOUND = 10037
+servers = {}
+
+
+def reproduce():
+    subprocess.run([options.binary, "--version"], check=True)
+    shell("truncate -s 300M disk.img && mkfs.ext4 -q -b 4096 disk.img")
+    with running(2), running(3):
+        acknowledged = publish_and_cut_power()
+        with mount("cut.img"):
+            require(BLOCK.read_bytes().endswith(bytes(8)), "the power cut left no zeros at the end of the block")
+            if options.control:
+                BLOCK.with_name("index.db").unlink()
+            with running(1):
+                time.sleep(10)  # Server 1 catches up.
+                make_leader(2)
+                acknowledged += publish(10)
+                missing = {f"s{member}": find_missing(member, acknowledged) for member in DIRECTORIES}
+    print(f"of {len(acknowledged)} acknowledged messages, these are missing: {missing}")
+    return any(missing.values())
+
+
+def publish_and_cut_power():
+    """Returns the sequence numbers of the acknowledged messages."""
+    with mount("disk.img"):
+        with running(1):
+            request("$JS.API.STREAM.CREATE.log", name="log", num_replicas=3)
+            time.sleep(1)
+            # A clean stop writes index.db, as a running server does every two minutes.
+            stop(1, signal.SIGTERM)
+
+        with running(1):
+            make_leader(1)
+            acknowledged = publish(9)
+            shell("sync -f disk")  # This saves waiting 30 s for the kernel's writeback.
+            acknowledged += publish(1)
+            time.sleep(6)  # ext4 commits its journal, with the block's new length, every 5 s.
+        # The power cut: the image has only what ext4 has written to its device.
+        shell("cp disk.img cut.img")
+    return acknowledged
+
+
+def publish(count):
+    """Publishes messages, lets the followers store them, and returns their sequence numbers."""
+    sequences = [request("log", number=number)["seq"] for number in range(count)]
+    time.sleep(2)
+    return sequences
+
+
+def find_missing(member, sequences):
+    """Returns the sequence numbers that a member cannot find while it is the leader."""
+    make_leader(member)
+    return [sequence for sequence in sequences if "error" in request("$JS.API.STREAM.MSG.GET.log", seq=sequence)]
+
+
+def make_leader(member):
+    for _ in range(30):
+        if request("$JS.API.STREAM.INFO.log")["cluster"].get("leader") == f"s{member}":
+            return
+        request("$JS.API.STREAM.LEADER.STEPDOWN.log", placement={"preferred": f"s{member}"})
+        time.sleep(2)
+    raise TimeoutError(f"s{member} did not become the leader")
+
+
+def request(subject, **body):
+    """Returns JetStream's response. Retries for at least 30 s."""
+    text = json.dumps(body)
+    for _ in range(30):
+        require_running()
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", 14222), 2) as server:
+            server.sendall(f"CONNECT {{}}\r\nSUB reply 1\r\nPUB {subject} reply {len(text)}\r\n{text}\r\n".encode())
+            response = json.loads(next(line for line in server.makefile() if line.startswith("{")))
+            if "error" not in response or response["error"]["err_code"] == NO_MESSAGE_FOUND:
+                return response
+        time.sleep(1)
+    raise TimeoutError(subject)
+
+
+def start(member):
+    pathlib.Path(f"s{member}.conf").write_text(f"""
+        server_name: s{member}
+        listen: 127.0.0.1:1422{member}
+        jetstream {{ store_dir: "{DIRECTORIES[member]}", sync_interval: always }}
+        cluster {{
+            name: test
+            listen: 127.0.0.1:1622{member}
+            routes: ["nats://127.0.0.1:16221", "nats://127.0.0.1:16222"]
+        }}
+    """)
+    with open(f"s{member}.log", "w") as log:
+        servers[member] = subprocess.Popen([options.binary, "-c", f"s{member}.conf"], stderr=log)
+
+
+def stop(member, signal_number=signal.SIGKILL):
+    server = servers.pop(member)
+    server.send_signal(signal_number)
+    server.wait()
+
+
+@contextlib.contextmanager
+def running(member):
+    start(member)
+    try:
+        yield
+    finally:
+        if member in servers:
+            stop(member)
+
+
+def read_log(member):
+    return pathlib.Path(f"s{member}.log").read_text()
+
+
+def require_running():
+    for member, server in servers.items():
+        require(server.poll() is None, f"s{member} has exited:\n{read_log(member)[-1000:]}")
+
+
+def shell(command):
+    subprocess.run(command, shell=True, check=True)
+
+
+@contextlib.contextmanager
+def mount(image):
+    shell(f"mkdir -p disk && mount -o loop {image} disk")
+    try:
+        yield
+    finally:
+        shell("umount disk")
+
+
+def require(condition, failure):
+    if not condition:
+        raise RuntimeError(failure)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=os.path.abspath)
+    parser.add_argument("--control", action="store_true")
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        with tempfile.TemporaryDirectory() as work:
+            os.chdir(work)
+            has_defect = reproduce()
+    except Exception as error:
+        print(f"SET-UP FAILED: {type(error).__name__}: {error}", file=sys.stderr)
+        sys.exit(2)
+    print("DEFECT" if has_defect else "NO DEFECT")
+    sys.exit(1 if has_defect else 0)
