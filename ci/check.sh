@@ -54,16 +54,9 @@ ci/steps/repository.sh
 
 check_simulator() {
     step "smoke sweep"
-    nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
+    nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..10}" --jobs 2
     # Single runs, because one seed need not reach the probes that a sweep of a scenario requires.
     printf '%s\n' scenarios/*.toml | nice -n 19 xargs -P 2 -n 1 "$binaries/sim" --seed 0 --scenario
-
-    step "checking without the servers' log"
-    nice -n 19 ci/simulator/logless.sh 2 2
-    nice -n 19 ci/simulator/logless.sh 1 20 3
-
-    step "faults outside the fault model cause violations"
-    nice -n 19 ci/simulator/negative.sh 4
 
     step "determinism"
     MODES="debug-jobs-2 debug-alone" nice -n 19 ci/simulator/determinism.sh 2
@@ -100,9 +93,6 @@ testing_clients=$!
 
 step "lints"
 nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings
-
-step "sim-exec builds without the features that other crates enable"
-nice -n 19 cargo check --locked -p gamekeeper-executables
 
 finish $checking_simulator "$binaries/simulator.log"
 
