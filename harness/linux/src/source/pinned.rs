@@ -1,7 +1,6 @@
 //! The host's files, with the directory listings that a recorded run has seen.
 
 use super::{Metadata, host};
-use nix::errno::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
