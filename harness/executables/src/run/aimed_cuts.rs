@@ -66,6 +66,7 @@ struct State {
     holds: BTreeMap<HostId, Hold>,
     /// The patterns of the operations that have had their power cut, on any server.
     covered: BTreeSet<String>,
+    has_held: bool,
 }
 
 /// The fault policy of the aimed power cuts.
@@ -82,6 +83,11 @@ impl AimedCuts {
             occurrences: BTreeMap::new(),
             rng: fork(random, &machine.name),
         });
+    }
+
+    /// True from the first hold. A server can notice one even if no power cut follows.
+    pub fn have_begun(&self) -> bool {
+        self.0.borrow().has_held
     }
 
     /// When the next hold ends.
@@ -182,6 +188,7 @@ impl AimedCuts {
             end_ns: armed.until_ns.min(now_ns + HOLD_NS),
         };
         state.holds.insert(machine.host, hold);
+        state.has_held = true;
         machine.report(Event::FaultBegun);
     }
 }

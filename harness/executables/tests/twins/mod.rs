@@ -306,3 +306,18 @@ fn aimed_cut_ends_with_the_fault_phase() {
     assert_eq!(run.trace.matches("the journal stalls").count(), 1);
     assert_eq!(run.outcome.crashes, 0, "{}", run.trace);
 }
+
+#[test]
+fn aimed_stall_without_a_cut_ends_the_first_start() {
+    let text = "phases = { warmup_ms = 1, faults_ms = 1000 }
+        [[server]]
+        command = '[ -e b ] && exec sleep 1000; sleep 0.1; echo > a; mv a b; timeout 0.1 sync . || exit 1'";
+    let Some((system, _)) = system("stalled-start", text) else {
+        return;
+    };
+    let plan =
+        "{ at_ms = 0, for_ms = 1000, fault = { kind = 'journal-stall', target = 'server 1' } }";
+    let run = run(&system, plan);
+    let verdict = run.outcome.verdict.to_string();
+    assert_eq!(verdict, "invalid: server crashed", "{}", run.trace);
+}

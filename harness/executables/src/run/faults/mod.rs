@@ -80,7 +80,7 @@ impl Faults {
 
     /// True from the first fault to the end of the run.
     pub fn have_begun(&self) -> bool {
-        !self.counts().is_empty()
+        !self.counts().is_empty() || self.injector.aimed_cuts.have_begun()
     }
 
     /// True during a phase with faults, in which a server may keep exiting.
