@@ -63,10 +63,12 @@ fn only_installed_bytecode_is_visible() {
             mkdir -p $1/__pycache__; touch -d @5 $1/a.py; printf 'abcd%b\0\0\0' \\0$2 > $1/__pycache__/a.pyc
         }
         compile own 0; compile unchecked 1; compile checked 3; compile pip 0; compile venv/lib/python3.11 0
+        cp pip/__pycache__/a.pyc pip/__pycache__/own.pyc
         mkdir a.dist-info; echo pip/a.py,, > a.dist-info/RECORD";
     let check = "cd {dir}
         for it in own unchecked; do [ ! -e $it/__pycache__ ]; done
         for it in checked pip venv/lib/*; do [ -e $it/__pycache__/a.pyc ]; done
+        [ ! -e pip/__pycache__/own.pyc ]
         [ $(stat -c %Y pip/a.py) = 5 ]";
     run_in(base.path(), "", prepare, check);
 }

@@ -4,7 +4,7 @@
 //! every seed. The bytecode of installed packages stays, because each start would compile them again.
 
 use gamekeeper_world::lock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,15 @@ pub const CACHE: &str = "__pycache__";
 /// The second word of a file that Python validates by the hash of its source (PEP 552).
 const CHECKED_HASH: [u8; 4] = [3, 0, 0, 0];
 
-/// Whether a directory holds installed modules. Every start of a machine asks again.
-static INSTALLED: Mutex<BTreeMap<PathBuf, bool>> = Mutex::new(BTreeMap::new());
+/// A cache by directory, because every start of a machine asks again.
+static INSTALLED: Mutex<BTreeMap<PathBuf, Installed>> = Mutex::new(BTreeMap::new());
+
+/// The files of a directory that an installer has written.
+enum Installed {
+    All,
+    /// `pip install --target .` puts these beside the user's own modules.
+    Only(BTreeSet<PathBuf>),
+}
 
 /// Returns `a/b.py` for `a/__pycache__/b.cpython-311.pyc`.
 pub fn source_of(path: &Path) -> Option<PathBuf> {
@@ -29,12 +36,21 @@ pub(super) fn is_incidental(path: &Path) -> bool {
     let Some(cache) = path.ancestors().take(2).find(|it| it.ends_with(CACHE)) else {
         return false;
     };
-    if cache.parent().is_some_and(is_installed) {
-        false
-    } else if path == cache {
-        !entries(cache).any(|file| has_checked_hash(&file))
+    let directory = cache.parent().unwrap_or(cache);
+    let mut known = lock(&INSTALLED);
+    let installed = known
+        .entry(directory.into())
+        .or_insert_with(|| find_installed(directory));
+    let Installed::Only(sources) = installed else {
+        return false;
+    };
+    let is_visible = |file: &Path| {
+        source_of(file).is_some_and(|it| sources.contains(&it)) || has_checked_hash(file)
+    };
+    if path == cache {
+        !entries(cache).any(|file| is_visible(&file))
     } else {
-        !has_checked_hash(path)
+        !is_visible(path)
     }
 }
 
@@ -45,13 +61,19 @@ fn has_checked_hash(path: &Path) -> bool {
         && flags == CHECKED_HASH
 }
 
-fn is_installed(directory: &Path) -> bool {
-    *lock(&INSTALLED).entry(directory.into()).or_insert_with(|| {
-        directory.canonicalize().is_ok_and(|directory| {
-            directory.ancestors().any(is_library)
-                || directory.ancestors().any(|it| has_record(it, &directory))
-        })
-    })
+fn find_installed(directory: &Path) -> Installed {
+    let Ok(real) = directory.canonicalize() else {
+        return Installed::Only(BTreeSet::new());
+    };
+    if real.ancestors().any(is_library) {
+        return Installed::All;
+    }
+    let files = real
+        .ancestors()
+        .flat_map(recorded_files)
+        .filter(|it| it.parent() == Some(real.as_path()))
+        .filter_map(|it| Some(directory.join(it.file_name()?)));
+    Installed::Only(files.collect())
 }
 
 /// True for the directories of an interpreter, a virtual environment and the distribution.
@@ -64,16 +86,14 @@ fn is_library(path: &Path) -> bool {
         || matches!(path.to_str(), Some("/usr/lib" | "/usr/share"))
 }
 
-/// True if `pip install --target TARGET` has put a file into `directory`.
-fn has_record(target: &Path, directory: &Path) -> bool {
-    let is_in_directory = |line: &str| {
-        let file = line.split(',').next().unwrap_or_default();
-        target.join(file).parent() == Some(directory)
-    };
+/// Returns the files that `pip install --target TARGET` has written.
+fn recorded_files(target: &Path) -> Vec<PathBuf> {
+    let path_of = |line: &str| target.join(line.split(',').next().unwrap_or_default());
     entries(target)
         .filter(|it| it.extension() == Some("dist-info".as_ref()))
         .filter_map(|it| fs::read_to_string(it.join("RECORD")).ok())
-        .any(|record| record.lines().any(is_in_directory))
+        .flat_map(|record| Vec::from_iter(record.lines().map(path_of)))
+        .collect()
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
