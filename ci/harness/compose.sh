@@ -63,7 +63,8 @@ check_counter() {
     simulate 0 'kills and disk faults were off' counter
     MODE=sync simulate 0 '^faults .*kill' counter --all-faults
     simulate 1 'invalid.*never goes back' counter --all-faults
-    expect 0 '^after  *1 fault' shrink run
+    # The planned fault may repeat, because a power cut can keep the unsynced write.
+    expect 0 '^plan  *1 fault' shrink run
     expect 1 'never goes back' --system "$work/compose/counter.yaml" explore --all-faults --trials 20 --out explored
 }
 
