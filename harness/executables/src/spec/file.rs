@@ -127,14 +127,25 @@ fn count_levels(root: Option<&Path>, text: &str) -> Result<usize, String> {
     let table: toml::Table = toml::from_str(text).map_err(|error| describe(text, &error))?;
     let without_comments = table.to_string();
     let uses = without_comments.split("{dir}").skip(1);
-    let levels = uses.map(|rest| {
-        rest.trim_start_matches(['"', '\''])
-            .as_bytes()
-            .chunks(3)
-            .take_while(|it| *it == b"/..")
-            .count()
-    });
+    let levels = uses.map(count_ascents);
     Ok(levels.fold(root.iter().count(), usize::max))
+}
+
+/// Returns how far above its start the path at the beginning of `text` leads.
+fn count_ascents(text: &str) -> usize {
+    let mut words = text.split(|it: char| it.is_whitespace() || ":;,&|<>)]}".contains(it));
+    let path = words.next().unwrap_or("").replace(['"', '\'', '\\'], "");
+    let mut ascents = 0;
+    let mut descents = 0;
+    for component in Path::new(&path).components() {
+        match component {
+            Component::ParentDir if descents == 0 => ascents += 1,
+            Component::ParentDir => descents -= 1,
+            Component::Normal(_) => descents += 1,
+            _ => {}
+        }
+    }
+    ascents
 }
 
 /// The top-level keys. [`SystemSpec`] documents those that it shares.
@@ -589,4 +600,24 @@ fn describe(text: &str, error: &toml::de::Error) -> String {
         _ => "",
     };
     format!("line {line}: {}{hint}", error.message().replace('\n', " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::count_levels;
+
+    #[test]
+    fn root_covers_every_spelling_of_a_parent() {
+        for (command, levels) in [
+            ("{dir}/a ../../b", 0),
+            ("{dir}/a/../b", 0),
+            ("{dir}/./../a", 1),
+            ("{dir}/a/../../b", 1),
+            ("cd {dir}/..; a", 1),
+            ("\"{dir}\"//../..", 2),
+        ] {
+            let text = format!("command = '{command}'");
+            assert_eq!(count_levels(None, &text), Ok(levels), "{command}");
+        }
+    }
 }
