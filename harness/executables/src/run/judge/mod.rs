@@ -8,6 +8,7 @@ mod known;
 pub use causes::Circumstances;
 
 use crate::run::assertions::{Assertion, Assertions};
+use crate::run::faults::Faults;
 use crate::run::history::{History, OperationLine};
 use crate::run::job::{Exit, ProcessEvidence};
 use crate::run::output::{Ending, Text, Transcript, certificate, sanitizer};
@@ -456,6 +457,7 @@ impl<'a> Judge<'a> {
         mut self,
         checked: Checked,
         members: &[Member],
+        faults: &Faults,
         outcome: &mut Outcome,
     ) -> History {
         let has_ended_early = checked.is_err();
@@ -473,7 +475,9 @@ impl<'a> Judge<'a> {
         outcome.unchecked = self.unchecked_properties(members, outcome);
         outcome.notes.extend(self.notes.iter().cloned());
         outcome.notes.extend(self.describe_weak_checks(outcome));
-        outcome.notes.extend(self.suggest_processor(outcome));
+        if !faults.have_begun() {
+            outcome.notes.extend(self.suggest_processor(outcome));
+        }
         outcome.excused = self.excused;
         self.history
     }
@@ -559,8 +563,7 @@ impl<'a> Judge<'a> {
         .any(|it| it == property);
         let note = "no fault preceded the failure; if the program works natively, it may need AVX: \
                     set `cpu` to \"x86-64-v3\" in the system file or in `x-sim`";
-        let is_fault_free = outcome.faults.values().all(|count| *count == 0);
-        (is_of_program && is_fault_free && self.spec.cpu == Cpu::V2).then(|| note.into())
+        (is_of_program && self.spec.cpu == Cpu::V2).then(|| note.into())
     }
 
     /// Returns a note for a valid run in which no workload has checked anything.

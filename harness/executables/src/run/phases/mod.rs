@@ -165,9 +165,10 @@ fn conclude(conductor: Conductor, checked: Checked) -> Finished {
     let outcome = &mut run.outcome;
     conductor.faults.counts().add_to(outcome);
     test::describe_schedule(&supervisor[0].machine, outcome);
-    let history = conductor
-        .judge
-        .conclude(checked, supervisor.members(), outcome);
+    let history =
+        conductor
+            .judge
+            .conclude(checked, supervisor.members(), &conductor.faults, outcome);
     // A run that exceeds the memory or CPU limit does not always end at the same system call,
     // because both are sampled in real time. To keep the fingerprint of such a run
     // reproducible, it is computed from the seed alone.
