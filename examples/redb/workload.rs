@@ -96,7 +96,7 @@ fn verify_last(database: &Database) -> Result<u64> {
     }
     if !is_intact || found != count {
         eprintln!("corrupt data: transaction={number} values={found}/{count} intact={is_intact}");
-        // A signal always fails the run, whereas a panic after a disk error does not.
+        // A recent disk error excuses this, but not its repetition after the restart.
         process::abort();
     }
     Ok(number)
