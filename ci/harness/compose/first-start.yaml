@@ -3,7 +3,7 @@
 x-sim:
   check: check
   # ../containers/empty-lock-file.sh reproduces this without the simulator.
-  known: [{name: empty lock file, pattern: 'server cannot start.*lock file "[^"]*" is empty'}]
+  known: [{name: empty lock file, pattern: 'server (crashed|cannot start).*lock file "[^"]*" is empty'}]
 services:
   db:
     image: case-postgres
