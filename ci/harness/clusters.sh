@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Sweeps examples/clusters. The sweeps must find the defects of NATS and PySyncObj that docs/FOUND.md
+# Sweeps examples/clusters. The sweeps must find defects of dqlite, NATS and PySyncObj that docs/FOUND.md
 # lists, nothing in Gamekeeper, and only the listed defect in etcd. Prints the CPU time until each finding.
 #
 #   ci/harness/clusters.sh [defects] [sound]     default: both
@@ -48,11 +48,13 @@ finds() {
 }
 
 defects() {
-    rm -rf "${runs:?}"/{pysyncobj,nats,nats-corruption}
+    rm -rf "${runs:?}"/{dqlite,pysyncobj,nats,nats-corruption}
+    finds dqlite "a truncation is interrupted" 'unexpected closed segment' \
+        --scenario examples/clusters/scenarios/dqlite-truncation.toml
     finds pysyncobj "a replica never catches up" '"divergent: '
     finds pysyncobj "acknowledged writes are lost" '"(lost|divergent-position): '
     finds nats-corruption "a corrupt replica leads" '"(lost|divergent): '
-    # Generated faults need hundreds of seeds, and network faults alone have caused the same symptom.
+    # Generated faults rarely reach this defect, and network faults alone have caused the same symptom.
     finds nats "a power cut corrupts a replica" '"(divergent|resurrected): |Filestore.*(read|write) error' \
         --scenario examples/clusters/scenarios/nats-stale-index.toml
 }
@@ -68,6 +70,9 @@ sound() {
     # A `[[known]]` pattern sees only the anomaly and would hide every divergence, so look for the cause.
     sweep etcd "${SCALE:-100}" || [ $? = 1 ] || failures+=("the sweep of etcd has no verdict")
     for seed in $(query etcd '.[] | select(.verdict != "valid") | .seed'); do
+        # A sweep saves only the first few runs of each failure.
+        [ -d "$runs/etcd/seed-$seed" ] ||
+            "$sim" --system examples/clusters/etcd.toml --seed "$seed" --out "$runs/etcd/seed-$seed" >/dev/null || true
         if [ "$(query etcd ".[] | select(.seed == $seed) | .property")" = log ] &&
             grep -qs 'the rename of .*\.snap\.db. to' "$runs/etcd/seed-$seed/trace.log"; then
             echo "etcd, a power cut undoes a snapshot: found by $(cost etcd "$seed")"
