@@ -250,9 +250,12 @@ def check_regressions(job):
     job.show(job.log.read_text(errors="replace"))
 
 
+def install_valgrind():
+    """Returns whether Valgrind is available afterwards."""
+    return subprocess.call("valgrind --version >/dev/null 2>&1 || ci/steps/install-packages.sh valgrind", shell=True) == 0
+
+
 def benchmark(job):
-    if not shutil.which("valgrind"):
-        job.run("ci/steps/install-packages.sh", "valgrind")
     previous = job.plan.previous
     job.show(job.run("git", "show", "--no-patch", "--format=Baseline: %h of %ci", previous).stdout)
     has_changed = job.run("git", "diff", "--quiet", previous, "--", codes=(0, 1)).returncode == 1

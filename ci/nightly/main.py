@@ -91,6 +91,9 @@ def main():
         if name not in names:
             parser.error(f"unknown job `{name}`; this run has {', '.join(names)}")
     selected = selected or names
+    # The benchmark runs last, and would notice this only after the sweeps.
+    if "benchmark" in selected and not jobs.install_valgrind():
+        parser.error("the job `benchmark` needs Valgrind; install it, or name the other jobs")
 
     if starts_run:
         jobs.clear(jobs.OUT)

@@ -21,11 +21,12 @@ UNKNOWN = {"verdict": "unknown", "why": "out of time"}
 VACUOUS = {"verdict": "vacuous", "why": "no commit"}
 FAKES = {
     "bin/cargo": "exit ${BUILD:-0}",
-    "bin/valgrind": "",
+    "bin/valgrind": "exit ${VALGRIND:-0}",
     "bench/counts.py": 'echo "counted ${1:-alone}"; [ $# = 0 ] || exit ${COMPARISON:-0}; exit ${COUNTS:-0}',
     "ci/mutants.sh": "exit ${MUTANTS:-0}",
     "ci/simulator/criterion.sh": 'echo "timed against $PREVIOUS"',
     "ci/simulator/negative.sh": "exit ${NEGATIVE:-0}",
+    "ci/steps/install-packages.sh": "exit 2",
     "target/checked/sim": f'exec "{sys.executable}" -S ci/nightly/fake_sim.py "$@"',
 }
 
@@ -95,6 +96,12 @@ class NightlyTest(unittest.TestCase):
         for text in ("never evaluated\n\n`Idle`\n", "counted alone", "timed against none", "Fixed costs"):
             self.assertIn(text, page)
         self.assertTrue(json.loads((self.root / "runs/nightly-history/nights.jsonl").read_text())["complete"])
+
+    def test_missing_valgrind_stops_the_run_before_the_build(self):
+        done = self.start("--budget 1", VALGRIND="127")
+        self.assertEqual(done.returncode, 2)
+        self.assertIn("needs Valgrind", done.stderr)
+        self.assertFalse((self.root / "runs").exists())
 
     def test_invalid_run_fails_until_it_is_known_or_its_seed_is_valid(self):
         seed = "1000001 --intensity 3"
