@@ -88,8 +88,23 @@ fn distinct(acl: &[Acl]) -> impl Iterator<Item = &Acl> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::Id;
+    use crate::proto::{Id, SetWatches};
     use crate::service::auth::{AclError, Identities, normalise};
+
+    #[test]
+    fn every_list_of_set_watches_is_charged() {
+        let paths = |count| vec!["/".into(); count];
+        let lists = SetWatches {
+            relative_zxid: 0,
+            data: paths(16),
+            exist: paths(8),
+            child: paths(4),
+            persistent: paths(2),
+            recursive: paths(1),
+        };
+        let request = Request::SetWatches(lists);
+        assert_eq!(overhead_bytes(&request), 31 * DECODED_PATH_BYTES);
+    }
 
     #[test]
     fn shortening_an_acl_does_not_change_its_result() {

@@ -709,6 +709,19 @@ fn other_snapshot_versions_are_errors() {
 }
 
 #[test]
+fn every_byte_of_the_end_record_is_verified() {
+    let mut database = Database::new();
+    let id = database.snapshot_begin();
+    let body = take(&mut database, id, 1 << 16);
+    let end_bytes = 4 + 1 + 8; // The length, the tag and the digest.
+    for at in body.len() - end_bytes..body.len() {
+        let mut corrupt = body.clone();
+        corrupt[at] ^= 1;
+        assert!(Database::load(&corrupt).is_err(), "byte {at}");
+    }
+}
+
+#[test]
 fn short_snapshot_chunk_keeps_no_large_buffer() {
     let mut database = Database::new();
     let id = database.snapshot_begin();

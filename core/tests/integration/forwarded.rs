@@ -59,7 +59,10 @@ impl Leader {
     }
 
     fn receive(&mut self, request: &ForwardedRequest) {
-        let from = ServerId(2);
+        self.receive_from(ServerId(2), request);
+    }
+
+    fn receive_from(&mut self, from: ServerId, request: &ForwardedRequest) {
         let message = request.encode();
         self.update(Update::Message { from, message });
     }
@@ -181,6 +184,31 @@ fn only_an_open_session_with_an_ordinary_id_gets_an_ephemeral_node() {
             assert_eq!(exists, is_valid, "{session} {id:?}");
         }
     }
+}
+
+/// A learner that reconnects resends the writes that were not proposed. Other learners do not.
+#[test]
+fn queued_writes_apply_once_if_a_learner_reconnects() {
+    let learners = [(ServerId(2), SessionId(2)), (ServerId(3), SessionId(3))];
+    let sequential = |session| write(CLIENT, session, WriteRequest::Create(create("/e", 3)));
+    let mut leader = Leader::new();
+    for (server, session) in learners {
+        leader.receive_from(server, &open(CLIENT, session, 4000));
+    }
+    leader.commit_all();
+    leader.update(Update::Pause(true));
+    for (server, session) in learners {
+        leader.receive_from(server, &sequential(session));
+    }
+    assert!(leader.proposed.is_empty());
+    let (server, session) = learners[0];
+    leader.receive_from(server, &ForwardedRequest::Begin { at: Mono(0) });
+    leader.receive_from(server, &sequential(session));
+    leader.update(Update::Pause(false));
+    leader.commit_all();
+    let tree = leader.follower.tree();
+    assert_eq!(tree.node_count() - Database::new().tree().node_count(), 2);
+    assert_eq!(tree.owners().count(), 2);
 }
 
 #[test]

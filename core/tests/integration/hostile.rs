@@ -233,6 +233,29 @@ fn an_unauthenticated_client_may_only_authenticate() {
 }
 
 #[test]
+fn the_error_of_a_failed_sasl_exchange_says_whether_sasl_is_required() {
+    for (required, expected) in [
+        (None, ErrorCode::AuthFailed),
+        (Some("digest"), ErrorCode::AuthFailed),
+        (Some("sasl"), ErrorCode::SessionClosedRequireSaslAuth),
+    ] {
+        let mut c = Cluster::configured(1, |config| {
+            let accounts = &mut config.service.accounts;
+            accounts.required_schemes = Vec::from_iter(required.map(String::from));
+            accounts.passwords.insert("u".into(), "p".into());
+        });
+        let (conn, ..) = c.connect(ONE);
+        // An empty token requests the challenge, but is no valid response to it.
+        for (xid, code) in [(1, ErrorCode::Ok), (2, expected)] {
+            c.send_raw(ONE, conn, xid, OpCode::Sasl.to_wire(), &[0; 4]);
+            c.run_until_idle();
+            let (header, _) = c.reply(conn).expect("a response");
+            assert_eq!(header.err, code.to_wire(), "{required:?}");
+        }
+    }
+}
+
+#[test]
 fn an_unsupported_operation_leaves_the_connection_open() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
@@ -293,6 +316,24 @@ fn the_child_names_in_a_multi_read_response_are_limited() {
         assert_eq!(header.err, code, "{reads} reads");
     }
     assert_eq!(exceeded(&c), [Limit::ResponseSize]);
+}
+
+#[test]
+fn a_multi_read_between_writes_may_grow_by_at_most_one_frame() {
+    let set = |bytes| Request::set_data("/", vec![0; bytes].into(), -1);
+    for (reads, responses, limits) in [(2, 3, vec![]), (3, 1, vec![Limit::ResponseMemory])] {
+        let mut c = ensemble();
+        let (conn, ..) = c.connect(ONE);
+        let (other, ..) = c.connect(ONE);
+        let read = ReadRequest::MultiRead(vec![ReadOp::GetData { path: "/".into() }; reads]);
+        c.send(ONE, other, 1, &set(FRAME_BYTES_MAX * 2 / 5));
+        c.send(ONE, conn, 1, &create_node("/first"));
+        c.send(ONE, conn, 2, &read.into());
+        c.send(ONE, conn, 3, &set(0));
+        c.run_until_idle();
+        assert_eq!(exceeded(&c), limits, "{reads} reads");
+        assert_eq!(std::iter::from_fn(|| c.reply(conn)).count(), responses);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
-use super::test_cluster::TestCluster;
+use super::test_cluster::{Item, TestCluster};
 use super::test_disk::{Disk, configuration_of};
 use super::{LinkKind, Zab, ZabInput, ZabOutput};
 use crate::base::event::Role;
@@ -119,6 +119,47 @@ fn a_server_that_missed_its_removal_learns_of_it() {
     cluster.start(ONE);
     cluster.wait(2_000);
     assert_excluded(&mut cluster, ONE);
+}
+
+/// Only the old leader logs the final configuration. After its restart it has delivered neither that
+/// nor the joint one. The cluster checks in every step that it uses the last one in its log.
+#[test]
+fn a_server_returns_to_the_joint_configuration_if_the_final_one_is_truncated() {
+    for entries_between in [0, 1] {
+        let mut cluster = four_voters(false);
+        cluster.is_blocked = |end| {
+            matches!(end.inbox.front(), Some(Item::Message(Message::Propose(entries)))
+                if configuration_of(entries).is_some_and(|next| !next.is_joint()))
+        };
+        assert!(cluster.reconfigure(FOUR, &roles(&[2, 3, 4])));
+        for _ in 0..entries_between {
+            cluster.must_propose(FOUR);
+        }
+        cluster.run_until_idle();
+        let truncated = cluster.server(FOUR).disk.durable_last();
+        cluster.break_all_links(FOUR);
+        cluster.crash(FOUR, 0, 0);
+        cluster.is_blocked = |_| false;
+        cluster.wait(2_000);
+        cluster.start(FOUR);
+        cluster.wait(2_000);
+        assert!(!cluster.server(FOUR).disk.holds(truncated));
+        assert!(cluster.is_serving() && cluster.all_vote());
+    }
+}
+
+#[test]
+fn an_edited_file_is_rewritten_only_once_its_conflicting_member_is_removed() {
+    let problems = |cluster: &TestCluster| zab(cluster, ONE).problems(cluster.clock());
+    let mut cluster = four_voters(false);
+    let file = cluster.files.get_mut(&ONE).expect("a member");
+    file.0.get_mut(&TWO).expect("it is listed").port += 1;
+    restart(&mut cluster, ONE);
+    reconfigure(&mut cluster, &[1, 2, 4]);
+    assert_eq!(problems(&cluster), [Problem::AddressesDiffer(vec![TWO])]);
+    reconfigure(&mut cluster, &[1, 4]);
+    // The server has requested a rewrite, which the test cluster never performs.
+    assert_eq!(problems(&cluster), [Problem::FileOutdated]);
 }
 
 /// Server 3 knows the address of server 4 only from the log. It must keep that address, because

@@ -489,6 +489,18 @@ mod tests {
     }
 
     #[test]
+    fn an_x509_packet_needs_a_certificate_and_adds_no_identity() {
+        let packet = AuthPacket {
+            scheme: Some("x509".into()),
+            auth: Some("CN=root".into()),
+        };
+        let mut ids = digest("u:p");
+        assert_eq!(identify(&ids, &packet), Err(ErrorCode::AuthFailed));
+        ids.add(Id::new("x509", "CN=client"));
+        assert_eq!(identify(&ids, &packet), Ok(None));
+    }
+
+    #[test]
     fn redaction_hides_the_hash_and_keeps_the_user() {
         let acl = [
             Acl::new(perms::ALL, Id::new("digest", "u:hash")),
