@@ -445,10 +445,20 @@ impl Nemesis {
         let dies = planned.for_ms > 0
             || matches!(corruption, Corruption::Replace | Corruption::LoseLog)
             || fault.is_outside_fault_model();
-        if dies && !self.server_mut(server).down {
-            self.kill(server, KillMode::Crash, random, end_ns, injector);
+        let is_killed = dies && !self.server_mut(server).down;
+        let mode = KillMode::Crash;
+        if is_killed {
+            self.kill(server, mode, random, end_ns, injector);
         }
         if !injector.corrupt(server, corruption, random) {
+            // The planned fault counts as skipped, but the checks must know why the server is down.
+            if is_killed {
+                self.injected.push(Injected {
+                    fault: Fault::Kill { target, mode },
+                    servers: vec![server],
+                    during_ns: end_ns - planned.for_ms * NS_PER_MS..end_ns,
+                });
+            }
             return Err("nothing to corrupt");
         }
         self.corruption_budget.record_corruption(server, fault);

@@ -281,7 +281,7 @@ impl Nemesis {
     }
 
     /// Returns the faults that were injected since the last call. A kill at a crash point counts
-    /// from when it is armed.
+    /// from when it is armed. A corruption that found no data after killing its server counts as a kill.
     pub fn take_injected(&mut self) -> Vec<Injected> {
         std::mem::take(&mut self.injected)
     }

@@ -12,6 +12,7 @@ struct RecordingInjector {
     on: BTreeSet<Condition>,
     corrupted: BTreeSet<u16>,
     down: BTreeSet<u16>,
+    has_empty_disks: bool,
 }
 
 impl FaultInjector for RecordingInjector {
@@ -47,6 +48,9 @@ impl FaultInjector for RecordingInjector {
         self.lines.push(format!("fail write {server}"));
     }
     fn corrupt(&mut self, server: u16, corruption: Corruption, _random: u64) -> bool {
+        if self.has_empty_disks {
+            return false;
+        }
         self.corrupted.insert(server);
         self.lines.push(format!("{corruption:?} {server}"));
         true
@@ -119,6 +123,29 @@ fn a_pause_that_a_kill_has_ended_does_not_end_the_next_one() {
     for (at_ms, is_paused) in [(5, true), (15, false), (60, true), (130, false)] {
         n.step(at_ms * MS, &mut injector);
         assert_eq!(!injector.on.is_empty(), is_paused, "after {at_ms} ms");
+    }
+}
+
+#[test]
+fn a_skipped_corruption_reports_its_kill() {
+    let target = Target::Server(1);
+    let mode = KillMode::Crash;
+    let kill = Injected {
+        fault: Fault::Kill { target, mode },
+        servers: vec![1],
+        during_ns: 10 * MS..30 * MS,
+    };
+    for (for_ms, expected) in [(0, vec![]), (20, vec![kill])] {
+        let fault = Fault::CorruptSnapshot { target };
+        let mut n = nemesis(vec![PlannedFault::new(10, for_ms, fault)]);
+        let mut injector = RecordingInjector {
+            has_empty_disks: true,
+            ..RecordingInjector::default()
+        };
+        n.step(10 * MS, &mut injector);
+        assert_eq!(injector.down.len(), expected.len());
+        assert_eq!(n.take_injected(), expected);
+        assert!(n.counts().is_empty());
     }
 }
 
