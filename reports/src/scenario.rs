@@ -1,9 +1,10 @@
 //! The part of `scenario.toml` that reports show. Other keys are ignored, and faults are untyped
 //! because older directories may contain kinds that the simulator no longer supports.
 
-use crate::rundir::{Cluster, MachineNames, Phases};
+use crate::rundir::{Cluster, MachineNames, Outcome, Phases};
 use gamekeeper_io::time::NS_PER_MS;
 use serde::Deserialize;
+use std::ops::Range;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 pub struct Scenario {
@@ -16,6 +17,25 @@ pub struct Scenario {
     /// Sorted by time.
     #[serde(default)]
     pub plan: Vec<PlannedFault>,
+}
+
+impl Scenario {
+    /// The start and the planned end of the fault with this index, in nanoseconds since the start of
+    /// the run. `None` if its trigger has not fired.
+    pub fn span_of(&self, index: usize, outcome: &Outcome) -> Option<Range<u64>> {
+        let planned = &self.plan[index];
+        let start_ns = if planned.trigger.is_some() {
+            outcome
+                .triggers
+                .iter()
+                .find(|it| it.fault == index)?
+                .fired_ns?
+        } else {
+            let start_ms = self.phases.warmup_ms.saturating_add(planned.at_ms);
+            start_ms.saturating_mul(NS_PER_MS)
+        };
+        Some(start_ns..start_ns.saturating_add(planned.for_ms.saturating_mul(NS_PER_MS)))
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -34,6 +54,13 @@ pub struct PlannedFault {
     pub for_ms: u64,
     /// The kind of fault and its parameters.
     pub fault: toml::Table,
+    pub trigger: Option<Trigger>,
+}
+
+/// The event at which a fault begins.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+pub struct Trigger {
+    pub event: String,
 }
 
 impl PlannedFault {
@@ -59,16 +86,9 @@ impl PlannedFault {
             };
             text.push_str(&format!(", {key} {value}"));
         }
+        if let Some(Trigger { event }) = &self.trigger {
+            text.push_str(&format!(", triggered by `{event}`"));
+        }
         text
-    }
-
-    /// Planned start and end, in nanoseconds since the start of the run.
-    pub fn span(&self, phases: Phases) -> (u64, u64) {
-        let from = phases.warmup_ms.saturating_add(self.at_ms);
-        let until = from.saturating_add(self.for_ms);
-        (
-            from.saturating_mul(NS_PER_MS),
-            until.saturating_mul(NS_PER_MS),
-        )
     }
 }

@@ -7,7 +7,9 @@ use crate::checks::Checks;
 use crate::nightly::{NightlyRun, Streak};
 use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
-use crate::rundir::{Error, ExcusedStop, Identity, counted, counts, cpu_shares, ratio};
+use crate::rundir::{
+    Error, EventCounts, ExcusedStop, Identity, counted, counts, cpu_shares, ratio,
+};
 use crate::search::{SearchSummary, SearchTally};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -124,6 +126,9 @@ pub struct SweepSummary {
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
     pub skipped: BTreeMap<String, u64>,
+    /// The events that can trigger a fault, by kind, over all runs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub event_counts: BTreeMap<String, EventCounts>,
     /// Runs with at least one operator action.
     #[serde(default)]
     pub operated_runs: u64,
@@ -364,6 +369,11 @@ impl Tally {
         add_all(&mut s.machine_cpu_ns, &outcome.machine_cpu_ns);
         add_all(&mut s.faults, &outcome.faults);
         add_all(&mut s.skipped, &outcome.skipped);
+        for (event, counts) in &outcome.event_counts {
+            let total = s.event_counts.entry(event.clone()).or_default();
+            total.occurred += counts.occurred;
+            total.disturbed += counts.disturbed;
+        }
         add_all(&mut s.armed_ns, &outcome.armed_ns);
         count_each(&mut s.exemptions, outcome.exemptions.iter());
         add_all(&mut s.messages, &outcome.messages);

@@ -636,7 +636,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
         }
         (TraceKind::Kill, _) => fault(Rare, "is killed").about(Topic::Kill),
         (TraceKind::PowerLoss, _) => fault(Rare, "loses power").about(Topic::Kill),
-        (TraceKind::Pause, _) => Statement::new(Rare, "is paused"),
+        (TraceKind::Pause, _) => Statement::new(Rare, "is paused").about(Topic::Fault),
         (TraceKind::Resume, _) => Statement::new(Rare, "resumes"),
         (kind, TraceDetail::Text(text)) => match kind {
             TraceKind::Note => Statement::new(Logged, text),

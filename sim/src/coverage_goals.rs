@@ -6,7 +6,7 @@ use crate::checks::replication::protocol::PROTOCOL_ERRORS;
 use crate::model::messages::MessageKind;
 use gamekeeper_core::base::Probe;
 use gamekeeper_runner::CoverageGoals;
-use gamekeeper_runner::scenario::Problems;
+use gamekeeper_runner::scenario::{Problems, similar_names};
 use strum::VariantArray;
 
 /// The errors with which each request type must be rejected at least once.
@@ -52,16 +52,12 @@ pub(crate) fn coverage_goals() -> CoverageGoals {
 /// Reports the required probes that do not exist, with the names that have a word in common.
 pub(crate) fn check_probes(required: &[String], problems: &mut Problems) {
     for (index, name) in required.iter().enumerate() {
-        let mut known = probes_reachable();
+        let known = probes_reachable();
         if known.contains(name) {
             continue;
         }
-        let words = name.split(|c: char| !c.is_alphabetic());
-        let words = Vec::from_iter(words.filter(|it| it.len() > 3));
-        let common = |probe: &String| words.iter().filter(|it| probe.contains(*it)).count();
-        let most = known.iter().map(common).max();
-        known.retain(|probe| Some(common(probe)) == most);
-        let what = format!("there is no probe `{name}`; try `{}`", known.join("`, `"));
+        let similar = similar_names(name, &known).join("`, `");
+        let what = format!("there is no probe `{name}`; try `{similar}`");
         problems.add(format!("probes[{index}]"), what);
     }
 }

@@ -4,7 +4,7 @@ use crate::checks::check::Registration;
 use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
-use crate::scenario::{self, Kind, Scenario, Settings, episode};
+use crate::scenario::{self, EventKind, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
 use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
 use gamekeeper_reports::system::Interpreter;
@@ -199,6 +199,10 @@ impl System for Gamekeeper {
         !kind.is_custom() || kind == FaultKind::IoError
     }
 
+    fn event_kinds(&self) -> Vec<String> {
+        EventKind::names()
+    }
+
     fn params(&self, scenario: &Scenario) -> SystemParams {
         scenario::params(scenario)
     }
@@ -258,12 +262,6 @@ impl System for Gamekeeper {
 
     fn interpreter(&self) -> &dyn Interpreter {
         self
-    }
-
-    fn count_faults(&self, scenario: &Scenario) -> usize {
-        let aimed = scenario.settings.aimed.iter().flat_map(|it| &it.plan);
-        let actions = scenario.settings.operator.plan.iter();
-        scenario.plan.len() + aimed.count() + actions.filter(|it| it.aim.is_some()).count()
     }
 
     fn violation_ns(&self, outcome: &Outcome) -> Option<u64> {

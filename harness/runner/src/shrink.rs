@@ -3,17 +3,20 @@
 //! The algorithm is greedy: remove something, run the rest, and keep the change if the failure
 //! keeps its [`Identity`] and is not [postponed](System::violation_ns). It repeats until nothing
 //! more can be removed. The fault phase is first ended at the violation. Faults are removed
-//! next, by delta debugging (Zeller and Hildebrandt 2002). System-specific settings, time and
+//! next: first those whose triggers never fired, and then others by delta debugging (Zeller and
+//! Hildebrandt 2002). System-specific settings, time and
 //! servers follow, and finally unusual settings of clocks, network and disks.
 //!
 //! The result is a function of the scenario. A candidate is run only if it can be written to a file
 //! and read back. A [`Limit`] ends the search early.
 
 use crate::System;
-use crate::plan::Fault;
+use crate::plan::{Fault, Trigger};
 use crate::scenario::{Scenario, ScenarioFile};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{Check, Identity, Outcome, Verdict, counted, seconds};
+use gamekeeper_reports::rundir::{
+    Check, Identity, Outcome, TriggerOutcome, Verdict, counted, seconds,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -55,8 +58,12 @@ impl Size {
     fn of<S: System>(system: &S, scenario: &Scenario<S::Settings>, outcome: &Outcome) -> Size {
         // A run can also inject faults that its scenario does not list.
         let injected: u64 = outcome.faults.values().sum();
+        let unfired = outcome.triggers.iter().filter(|it| it.fired_ns.is_none());
+        let planned = system
+            .count_faults(scenario)
+            .saturating_sub(unfired.count());
         Size {
-            faults: injected.max(system.count_faults(scenario) as u64) + outcome.bare_quorum_kills,
+            faults: injected.max(planned as u64) + outcome.bare_quorum_kills,
             actions: outcome.actions.values().sum(),
             servers: scenario.cluster.servers(),
             faults_ms: scenario.phases.faults_ms,
@@ -143,6 +150,7 @@ pub(crate) fn shrink_by<S: System>(
             runs: 1,
             reached_limit: true,
         },
+        triggers: outcome.triggers.clone(),
         failure,
         deadline_ns: u64::MAX,
         limit,
@@ -161,6 +169,8 @@ pub(crate) fn shrink_by<S: System>(
 pub struct Shrinker<'a, S: System> {
     system: &'a S,
     best: Shrunk<S::Settings>,
+    /// What has become of the triggers of `best`.
+    triggers: Vec<TriggerOutcome>,
     failure: Identity,
     /// A candidate whose violation is later than this is rejected.
     deadline_ns: u64,
@@ -194,6 +204,7 @@ impl<S: System> Shrinker<'_, S> {
             let before = self.best.scenario.clone();
             self.drop_faults();
             self.system.shrink(self);
+            self.simplify_triggers();
             self.drop_time();
             self.drop_servers();
             self.drop_noise();
@@ -242,6 +253,7 @@ impl<S: System> Shrinker<'_, S> {
             self.best.size = Size::of(self.system, &candidate, &outcome);
             self.best.scenario = candidate;
             self.best.verdict = outcome.verdict;
+            self.triggers = outcome.triggers;
         }
         (self.on_progress)(&self.best);
         same
@@ -249,6 +261,7 @@ impl<S: System> Shrinker<'_, S> {
 
     /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
     pub(crate) fn drop_faults(&mut self) {
+        self.drop_unfired();
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
             let mut at = 0;
@@ -261,7 +274,26 @@ impl<S: System> Shrinker<'_, S> {
                     at = end;
                 }
             }
+            self.drop_unfired();
             chunk /= 2;
+        }
+    }
+
+    fn drop_unfired(&mut self) {
+        let triggers = self.triggers.clone();
+        self.try_with(|s| s.drop_unfired(&triggers));
+    }
+
+    /// Lets each trigger fire without a delay, at the first occurrence of its event on any server.
+    pub(crate) fn simplify_triggers(&mut self) {
+        let changes: [fn(&mut Trigger); 3] =
+            [|it| it.delay_us = 0, |it| it.nth = 1, |it| it.server = None];
+        for at in 0..self.best.scenario.plan.len() {
+            if self.best.scenario.plan[at].trigger.is_some() {
+                for change in changes {
+                    self.try_with(|s| s.plan[at].trigger.iter_mut().for_each(change));
+                }
+            }
         }
     }
 
@@ -271,7 +303,8 @@ impl<S: System> Shrinker<'_, S> {
             while self.try_with(|s| {
                 s.phases.faults_ms = s.phases.faults_ms * keep / of;
                 let end_ms = s.phases.faults_ms;
-                s.plan.retain(|fault| fault.at_ms < end_ms);
+                s.plan
+                    .retain(|fault| fault.at_ms + fault.delay_ms() < end_ms);
             }) {}
         }
         for at in 0..self.best.scenario.plan.len() {
@@ -352,6 +385,7 @@ pub(crate) fn origin_in(text: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::PlannedFault;
     use crate::testing::TestSystem;
 
     #[test]
@@ -370,6 +404,48 @@ mod tests {
             let shrunk = shrink(&TestSystem, &scenario, Limit::runs(60), run, |_| ()).unwrap();
             assert_eq!(shrunk.scenario.plan.len(), 2);
         }
+    }
+
+    #[test]
+    fn triggers_that_never_fired_are_removed_in_one_run_and_the_others_are_simplified() {
+        let trigger = |event| Trigger {
+            nth: 2,
+            delay_us: 50,
+            ..Trigger::on(event)
+        };
+        let fault = PlannedFault::new(0, 1, Fault::PartitionRing {});
+        let mut scenario = TestSystem.generate(3, 0);
+        scenario.plan = vec![fault.clone().with_trigger(trigger("sync")); 40];
+        scenario.plan[17].trigger = Some(trigger("sent Vote"));
+        // Only the second vote occurs, and a fault at that moment reveals the bug.
+        let run = |scenario: &Scenario<_>| {
+            let mut outcome = Outcome::new(3);
+            for (fault, planned) in scenario.plan.iter().enumerate() {
+                let Trigger { event, nth, .. } = planned.trigger.clone().unwrap();
+                let fired_ns = (event == "sent Vote" && nth == 2).then_some(1);
+                if fired_ns.is_some() {
+                    outcome.verdict = Verdict::invalid("crash", vec!["bug".into()]);
+                }
+                outcome.triggers.push(TriggerOutcome {
+                    fault,
+                    event,
+                    fired_ns,
+                });
+            }
+            outcome
+        };
+        let shrunk_in = |runs| shrink(&TestSystem, &scenario, Limit::runs(runs), run, |_| ());
+        let shrunk = shrunk_in(2).unwrap();
+        assert_eq!(shrunk.original_size.faults, 1);
+        assert_eq!(shrunk.scenario.plan, [scenario.plan[17].clone()]);
+        let simplest = Trigger {
+            nth: 2,
+            ..Trigger::on("sent Vote")
+        };
+        assert_eq!(
+            shrunk_in(9).unwrap().scenario.plan,
+            [fault.with_trigger(simplest)]
+        );
     }
 
     #[test]

@@ -55,6 +55,12 @@ pub trait System: Sync + Sized {
         !kind.is_custom()
     }
 
+    /// The names of the kinds of event that can trigger a fault. A scenario with a trigger for any
+    /// other is rejected.
+    fn event_kinds(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the timeouts and capabilities to which faults are adapted.
     fn params(&self, scenario: &Scenario<Self::Settings>) -> SystemParams;
 

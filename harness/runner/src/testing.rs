@@ -43,6 +43,10 @@ impl System for TestSystem {
 
     fn check(&self, _: &Scenario<NoSettings>, _: Cluster, _: &mut Problems) {}
 
+    fn event_kinds(&self) -> Vec<String> {
+        vec!["sent Vote".into(), "received Vote".into(), "sync".into()]
+    }
+
     fn params(&self, scenario: &Scenario<NoSettings>) -> SystemParams {
         SystemParams {
             tolerated: scenario.cluster.tolerated(),

@@ -63,14 +63,14 @@ impl Diagram {
             .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
             .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, &lanes.names)?)))
             .unzip();
-        let plan = (run.scenario.plan.iter())
-            .filter(|planned| run.outcome.faults.contains_key(planned.kind()))
-            .map(|planned| {
-                let (from, until) = planned.span(run.scenario.phases);
-                Fault {
+        let plan = (run.scenario.plan.iter().enumerate())
+            .filter(|(_, planned)| run.outcome.faults.contains_key(planned.kind()))
+            .filter_map(|(index, planned)| {
+                let span = run.scenario.span_of(index, &run.outcome)?;
+                Some(Fault {
                     kind: planned.kind().into(),
-                    interval: Interval::new(from, until, planned.describe(&lanes.names)),
-                }
+                    interval: Interval::new(span.start, span.end, planned.describe(&lanes.names)),
+                })
             });
         Diagram {
             end: us(lanes.end),

@@ -32,6 +32,7 @@ mod names;
 mod outcome;
 mod scenario;
 mod trace;
+mod trigger;
 
 pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
@@ -44,6 +45,7 @@ pub use outcome::{
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};
+pub use trigger::{EventCounts, TriggerOutcome};
 
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

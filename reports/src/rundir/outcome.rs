@@ -2,7 +2,7 @@
 //!
 //! Every field except the CPU times is a function of the scenario.
 
-use super::AssertionCounts;
+use super::{AssertionCounts, EventCounts, TriggerOutcome, trigger};
 use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -239,6 +239,12 @@ pub struct Outcome {
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
     pub skipped: BTreeMap<String, u64>,
+    /// The faults of the plan that have a trigger, in the order of the plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<TriggerOutcome>,
+    /// The events of the fault phase that can trigger a fault, by kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub event_counts: BTreeMap<String, EventCounts>,
     /// Executed operator actions, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub actions: BTreeMap<String, u64>,
@@ -447,6 +453,9 @@ impl Outcome {
         }
         line("totals", &self.totals());
         line("faults", &counts(&self.faults));
+        if !self.triggers.is_empty() {
+            line("triggers", &trigger::describe(&self.triggers));
+        }
         if !self.actions.is_empty() {
             line("operator", &counts(&self.actions));
         }

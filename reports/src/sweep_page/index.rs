@@ -30,6 +30,7 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
             tables::properties(summary, interpreter),
         ),
         ("faults", "Faults", tables::faults(summary)),
+        ("events", "Events", tables::events(summary)),
         ("excused", "Excused stops", tables::excused(summary)),
         ("coverage", "Coverage", tables::coverage(summary)),
     ];

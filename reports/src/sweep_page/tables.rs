@@ -1,7 +1,7 @@
 //! The tables of the index. Each function returns an empty string if it has nothing to show.
 
 use crate::html::{escape, prose};
-use crate::rundir::{AssertionCounts, Evaluations};
+use crate::rundir::{AssertionCounts, Evaluations, EventCounts};
 use crate::search::{SiteSummary, StateCounts};
 use crate::sweep::SweepSummary;
 use crate::system::Interpreter;
@@ -234,6 +234,31 @@ pub fn faults(summary: &SweepSummary) -> String {
         count_bars(["Operator action", "Runs"], &summary.actions),
         count_bars(["Exemption from a check", "Runs"], &summary.exemptions),
     ])
+}
+
+pub fn events(summary: &SweepSummary) -> String {
+    if summary.event_counts.is_empty() {
+        return String::new();
+    }
+    let mut kinds = Vec::from_iter(&summary.event_counts);
+    kinds.sort_by_key(|(_, counts)| (counts.disturbed, counts.occurred));
+    let row = |(name, counts): &(&String, &EventCounts)| {
+        name_cell(name, "") + &number_cells(&[counts.occurred, counts.disturbed])
+    };
+    let rows = Vec::from_iter(kinds.iter().map(row));
+    let columns = ["Event", "Occurred", "Disturbed"];
+    let (first, rest) = rows.split_at(rows.len().min(UNFOLDED_ROWS_MAX));
+    let mut out = "<p>The events of the fault phases, the least disturbed first. An event is \
+                   disturbed if it triggers a fault.</p>\n"
+        .to_string();
+    out += &table("stops", &columns, first);
+    if !rest.is_empty() {
+        out += &folded(
+            &format!("{} more", rest.len()),
+            &table("stops", &columns, rest),
+        );
+    }
+    out
 }
 
 pub fn searches(summary: &SweepSummary) -> String {

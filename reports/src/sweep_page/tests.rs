@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::results::{Sweep, SweepRun};
-use crate::rundir::{AssertionCounts, AssertionKind, ExcusedStop, Verdict};
+use crate::rundir::{AssertionCounts, AssertionKind, EventCounts, ExcusedStop, Verdict};
 use crate::sweep::Tally;
 use crate::testing::{Directory, HOSTILE, Records, counted_run, sweep_run};
 use tempfile::TempDir;
@@ -39,6 +39,22 @@ fn assert_shows(page: &str, phrases: &[&str]) {
     for phrase in phrases {
         assert!(text.contains(phrase), "`{phrase}` is not in: {text}");
     }
+}
+
+#[test]
+fn events_are_summed_and_the_least_disturbed_come_first() {
+    let runs = [10, 11].map(|seed| {
+        let mut run = sweep_run(seed, Verdict::Valid);
+        for (event, occurred, disturbed) in [("ping", 900, 1), ("trunc", 2, 0)] {
+            let counts = EventCounts {
+                occurred,
+                disturbed,
+            };
+            run.outcome.event_counts.insert(event.into(), counts);
+        }
+        run
+    });
+    assert_shows(&index(runs), &["Occurred Disturbed trunc 4 0 ping 1800 2"]);
 }
 
 #[test]

@@ -9,41 +9,7 @@ use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::service::forwarding::{DigestMessage, ForwardedRequest, LeaderReply};
 use std::cell::OnceCell;
 
-/// The type of a message, which is its first byte on the wire.
-#[derive(
-    Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::FromRepr, strum::VariantArray,
-)]
-#[repr(u8)]
-pub enum MessageKind {
-    Status = 1,
-    LearnerInfo,
-    LeaderInfo,
-    AckEpoch,
-    Diff,
-    Trunc,
-    SnapBegin,
-    SnapChunk,
-    SnapAck,
-    SnapEnd,
-    Propose,
-    NewLeader,
-    AckNewLeader,
-    UpToDate,
-    Ack,
-    Commit,
-    Ping,
-    Pong,
-    App,
-    Duplicate,
-    DiskLow,
-    Successor,
-}
-
-impl MessageKind {
-    pub fn of(message: &[u8]) -> Option<MessageKind> {
-        MessageKind::from_repr(*message.first()?)
-    }
-}
+pub use crate::scenario::MessageKind;
 
 /// The content of a [`Message::App`].
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@ use crate::model::inspection::Inspection;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::server::Input;
+use gamekeeper_runner::nemesis::Fired;
 use gamekeeper_world::lock;
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -14,11 +15,7 @@ use tokio::sync::Notify;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Signal {
     Role(ServerId, Role),
-    /// A server has created a configuration entry.
-    Configured {
-        server: ServerId,
-        is_joint: bool,
-    },
+    Triggered(Box<Fired>),
     Recovered(ServerId),
     Halted(ServerId),
     /// A disk operation has failed with `EIO`.

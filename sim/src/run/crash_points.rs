@@ -19,12 +19,12 @@ const OPERATIONS_BEFORE_CRASH: u64 = 24;
 /// Signals from the nemesis to a server's process: the crash point that it is armed for, and
 /// SIGTERM.
 #[derive(Clone, Debug, Default)]
-pub struct Trigger {
+pub struct ProcessSignals {
     point: Arc<AtomicU8>,
     sigterm: Arc<Notify>,
 }
 
-impl Trigger {
+impl ProcessSignals {
     pub fn set(&self, point: Option<CrashPoint>) {
         let place = CRASH_POINTS.iter().position(|p| Some(*p) == point);
         let code = place.map_or(0, |place| place as u8 + 1);
@@ -40,7 +40,7 @@ impl Trigger {
         self.sigterm.notify_waiters();
     }
 
-    /// Completes after the next [`Trigger::terminate`].
+    /// Completes after the next [`ProcessSignals::terminate`].
     pub fn terminated(&self) -> impl Future<Output = ()> {
         self.sigterm.notified()
     }
@@ -58,9 +58,9 @@ pub struct CrashProgress {
 }
 
 impl CrashProgress {
-    /// Returns true, and disarms the trigger, if the process must stop before this output.
-    pub fn advance(&mut self, trigger: &Trigger, now_ns: u64, output: &Output) -> bool {
-        let Some(point) = trigger.get() else {
+    /// Returns true, and disarms the crash point, if the process must stop before this output.
+    pub fn advance(&mut self, signals: &ProcessSignals, now_ns: u64, output: &Output) -> bool {
+        let Some(point) = signals.get() else {
             *self = CrashProgress::default();
             return false;
         };
@@ -70,7 +70,7 @@ impl CrashProgress {
             _ => false,
         };
         if is_reached {
-            trigger.set(None);
+            signals.set(None);
         }
         is_reached
     }
@@ -125,10 +125,10 @@ mod tests {
 
     /// For the sync of each file, whether a process that is armed for `point` stops before it.
     fn stops<const N: usize>(point: CrashPoint, files: [&str; N]) -> [bool; N] {
-        let trigger = Trigger::default();
-        trigger.set(Some(point));
+        let signals = ProcessSignals::default();
+        signals.set(Some(point));
         let mut progress = CrashProgress::default();
-        files.map(|file| progress.advance(&trigger, 0, &sync_file(file)))
+        files.map(|file| progress.advance(&signals, 0, &sync_file(file)))
     }
 
     #[test]

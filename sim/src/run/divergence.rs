@@ -155,7 +155,7 @@ impl DivergencePhase {
             server,
             name: format!("clone{server}"),
             ip,
-            trigger: Default::default(),
+            signals: Default::default(),
             image: Some(image),
         });
         self.machines.insert(server, (host, ip));

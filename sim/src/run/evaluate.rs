@@ -62,13 +62,11 @@ pub fn verdict_of(
 }
 
 fn planned_faults(scenario: &Scenario) -> usize {
-    let settings = &scenario.settings;
-    // Faults that are aimed at an operator's action may miss it, and the action is still tested.
-    let aimed = settings
-        .aimed
-        .iter()
-        .filter(|_| settings.operator.plan.is_empty());
-    scenario.plan.len() + aimed.map(|it| it.plan.len()).sum::<usize>()
+    // A trigger may miss an operator's action, and the action is still tested.
+    let is_operated = !scenario.settings.operator.plan.is_empty();
+    let plan = scenario.plan.iter();
+    plan.filter(|it| it.trigger.is_none() || !is_operated)
+        .count()
 }
 
 fn add_checker_evaluations(outcome: &mut Outcome, checked: &CheckerVerdict) {

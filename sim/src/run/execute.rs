@@ -110,6 +110,7 @@ fn recorded_run(builder: &WorldBuilder, faults: &FaultCounts, history: &History)
     outcome.virtual_ns = world.now_ns();
     outcome.faults_ns = scenario.faults_ns(outcome.virtual_ns);
     faults.add_to(outcome);
+    builder.triggers.add_to(outcome);
     outcome.ops = ops_of(history);
     let events = builder.stream.feed(|pipeline, _| {
         pipeline.tally().add_to(outcome, pipeline.model());

@@ -1,6 +1,6 @@
 //! Corrupts a server's log, snapshots and epoch records, and arms its crash points.
 
-use super::crash_points::Trigger;
+use super::crash_points::ProcessSignals;
 use super::stream::Stream;
 use crate::model::observation::Fact;
 use crate::scenario::{LOG_PREFIX, SNAPSHOT_PREFIX, UNFINISHED_SUFFIX};
@@ -22,15 +22,15 @@ const EPOCH_COPIES: [&str; 2] = ["epoch.a", "epoch.b"];
 
 pub struct FileFaults {
     stream: Stream,
-    triggers: Vec<Trigger>,
+    signals: Vec<ProcessSignals>,
     corruption_sites: BTreeMap<u16, Vec<CorruptionSite>>,
 }
 
 impl FileFaults {
-    pub fn new(stream: Stream, triggers: Vec<Trigger>) -> FileFaults {
+    pub fn new(stream: Stream, signals: Vec<ProcessSignals>) -> FileFaults {
         FileFaults {
             stream,
-            triggers,
+            signals,
             corruption_sites: BTreeMap::new(),
         }
     }
@@ -162,7 +162,7 @@ impl ServerFaults for FileFaults {
     const LOG_PREFIX: &'static str = LOG_PREFIX;
 
     fn arm(&mut self, server: u16, point: Option<CrashPoint>) {
-        self.triggers[usize::from(server) - 1].set(point);
+        self.signals[usize::from(server) - 1].set(point);
     }
 
     fn killed(&mut self, server: u16) {
@@ -198,7 +198,7 @@ impl ServerFaults for FileFaults {
     }
 
     fn terminate(&mut self, server: u16) -> bool {
-        self.triggers[usize::from(server) - 1].terminate();
+        self.signals[usize::from(server) - 1].terminate();
         true
     }
 

@@ -2,12 +2,13 @@
 
 use super::commands::{Commands, Requests, Signal};
 use super::cpu::{WorkNs, compute};
-use super::crash_points::Trigger;
+use super::crash_points::ProcessSignals;
 use super::idle::report_idleness;
 use super::server_monitor::ServerMonitor;
 use super::sim_machine::SimMachine;
 use super::sockets::MeteredRuntime;
 use super::stream::{ProcessStream, Stream};
+use super::trigger_events::TriggerEvents;
 use crate::checks::check::Registration;
 use crate::checks::pipeline::Pipeline;
 use crate::model::cluster::ClusterModel;
@@ -54,7 +55,7 @@ pub struct Machine {
     /// The name in the trace.
     pub name: String,
     pub ip: IpAddr,
-    pub trigger: Trigger,
+    pub signals: ProcessSignals,
     /// The content of its disk at the first start.
     pub image: Option<DiskImage>,
 }
@@ -66,6 +67,7 @@ pub struct WorldBuilder {
     pub scenario: Arc<Scenario>,
     pub stream: Stream,
     pub commands: Commands,
+    pub triggers: TriggerEvents,
     pub recorder: Recorder,
     message_counts: MessageCounts,
 }
@@ -92,6 +94,7 @@ impl WorldBuilder {
         recorder.check_timeouts();
         WorldBuilder {
             stream: Stream::new(pipeline, world.clone(), commands.clone()),
+            triggers: TriggerEvents::new(&scenario, commands.clone()),
             world,
             scenario,
             commands,
@@ -116,19 +119,20 @@ impl WorldBuilder {
         WorldBuilder {
             stream,
             commands,
+            triggers: TriggerEvents::default(),
             ..self.clone()
         }
     }
 
-    pub fn servers(&self, triggers: &[Trigger]) -> Vec<HostId> {
-        let machine = |(server, trigger): (ServerId, &Trigger)| Machine {
+    pub fn servers(&self, signals: &[ProcessSignals]) -> Vec<HostId> {
+        let machine = |(server, signals): (ServerId, &ProcessSignals)| Machine {
             server,
             name: format!("s{server}"),
             ip: config::server_ip(server),
-            trigger: trigger.clone(),
+            signals: signals.clone(),
             image: None,
         };
-        let numbered = (1..).map(ServerId).zip(triggers);
+        let numbered = (1..).map(ServerId).zip(signals);
         numbered
             .map(|numbered| self.server(machine(numbered)))
             .collect()
@@ -191,15 +195,17 @@ impl WorldBuilder {
             server,
             stream: stream.clone(),
             commands: self.commands.clone(),
+            triggers: self.triggers.clone(),
             work_ns: work_ns.clone(),
             recorder: self.recorder,
         };
         let monitor = ServerMonitor::new(
             stream.clone(),
             self.commands.clone(),
+            self.triggers,
             self.world,
             runtime.host(),
-            machine.trigger.clone(),
+            machine.signals.clone(),
         );
         let metered = MeteredRuntime::new(runtime.clone(), stream.clone());
         let served = serve(
@@ -207,7 +213,7 @@ impl WorldBuilder {
             host_config,
             sim_machine,
             monitor,
-            machine.trigger.terminated(),
+            machine.signals.terminated(),
         );
         let served = report_idleness(&stream, &runtime, served);
         let halted = compute(&runtime, work_ns, served).await;

@@ -27,6 +27,7 @@ mod server_monitor;
 mod sim_machine;
 mod sockets;
 mod stream;
+mod trigger_events;
 
 pub use evaluate::{explain_history, properties};
 pub use execute::{run, unrecorded_run};

@@ -1,8 +1,9 @@
 //! Reports the outputs of one process as they are executed, and passes it the requests of the run.
 
 use super::commands::{Commands, Signal};
-use super::crash_points::{CrashProgress, Trigger};
+use super::crash_points::{CrashProgress, ProcessSignals};
 use super::stream::ProcessStream;
+use super::trigger_events::TriggerEvents;
 use crate::model::inspection::Inspection;
 use crate::model::observation::{Fact, Observation};
 use gamekeeper_core::base::{Event, Now};
@@ -17,9 +18,10 @@ use std::task::{Context, Poll, Waker};
 pub struct ServerMonitor {
     stream: ProcessStream,
     commands: Commands,
+    triggers: TriggerEvents,
     world: World,
     host: HostId,
-    trigger: Trigger,
+    signals: ProcessSignals,
     progress: CrashProgress,
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
@@ -30,16 +32,18 @@ impl ServerMonitor {
     pub fn new(
         stream: ProcessStream,
         commands: Commands,
+        triggers: TriggerEvents,
         world: World,
         host: HostId,
-        trigger: Trigger,
+        signals: ProcessSignals,
     ) -> ServerMonitor {
         ServerMonitor {
             stream,
             commands,
+            triggers,
             world,
             host,
-            trigger,
+            signals,
             progress: CrashProgress::default(),
             rewritten: None,
             waker: None,
@@ -61,12 +65,9 @@ impl Monitor for ServerMonitor {
             let known = pipeline.model().ensembles().configuration_count();
             pipeline.event(by, event);
             let model = pipeline.model();
+            let is_new = model.ensembles().configuration_count() > known;
+            self.triggers.observe_event(by, event, is_new, model);
             match event {
-                Event::Configuration(last) if model.ensembles().configuration_count() > known => {
-                    let is_joint = last.is_joint();
-                    self.commands
-                        .signal(Signal::Configured { server, is_joint });
-                }
                 Event::RewriteFile { members, .. }
                     if model.deployment().settings.files_writable =>
                 {
@@ -108,7 +109,11 @@ impl Monitor for ServerMonitor {
     fn before(&mut self, _now: Now, output: &Output) -> Flow {
         let stops = self.stream.feed(|pipeline, by| {
             pipeline.execute(by, output);
-            self.progress.advance(&self.trigger, by.at_ns, output)
+            let stops = self.progress.advance(&self.signals, by.at_ns, output);
+            if !stops {
+                self.triggers.observe_output(by, output, pipeline.model());
+            }
+            stops
         });
         if !stops {
             return Flow::Continue;

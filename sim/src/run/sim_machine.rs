@@ -3,6 +3,7 @@
 use super::commands::{Commands, Signal};
 use super::cpu::WorkNs;
 use super::stream::ProcessStream;
+use super::trigger_events::TriggerEvents;
 use crate::model::observation::{BeforeStep, Step};
 use crate::model::process::Rollout;
 use crate::setup::cpu_cost::request_cpu_ns;
@@ -19,6 +20,7 @@ pub struct SimMachine {
     pub server: Box<Server>,
     pub stream: ProcessStream,
     pub commands: Commands,
+    pub triggers: TriggerEvents,
     pub work_ns: WorkNs,
     /// Reports the amount of work in each step to the `costly` workload, which searches for
     /// expensive requests.
@@ -56,6 +58,7 @@ impl Machine for SimMachine {
                 outputs: &[],
             };
             pipeline.begin_step(by, &step, &input);
+            self.triggers.observe_input(by, &input, pipeline.model());
             if let Input::Disk(done) = &input {
                 let io = &pipeline.model().server(by.server).process.io;
                 if done.result == Err(DiskError::Io) || io.has_failed_directory_sync() {

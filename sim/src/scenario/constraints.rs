@@ -317,30 +317,13 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             ),
         );
     }
-    let aimed = scenario.settings.aimed.iter();
-    let aimed_ppm = aimed.map(|it| peak_drift_ppm(&it.plan));
-    let drift_ppm = aimed_ppm.fold(peak_drift_ppm(&scenario.plan), u64::saturating_add);
+    let drift_ppm = peak_drift_ppm(&scenario.plan);
     if drift_ppm > DRIFT_FAULTS_PPM_MAX {
         let what = format!(
             "has `drift` faults that may add up to {drift_ppm} ppm, but leases and TTLs assume \
              accurate clocks; lower `ppm` to a total of {DRIFT_FAULTS_PPM_MAX}"
         );
         wrong("plan", what);
-    }
-    let faults_ms = scenario.phases.faults_ms;
-    for (index, aimed) in scenario.settings.aimed.iter().enumerate() {
-        if aimed
-            .plan
-            .iter()
-            .any(|it| aimed.after_ms.saturating_add(it.at_ms) >= faults_ms)
-        {
-            wrong(
-                &format!("aimed[{index}]"),
-                format!(
-                    "has a fault after {faults_ms} ms, when the faults end (`phases.faults_ms`)"
-                ),
-            );
-        }
     }
     if scenario.settings.kind == Kind::Episode && is_in_range(scenario) {
         if !meets_conditions(scenario) {
@@ -389,10 +372,12 @@ pub fn election_ms_max(timing: &Timing) -> u64 {
 /// The greatest sum of the drift faults that are active together, whatever their targets.
 fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
     let drift_at = |ms: u64| {
+        // A triggered fault may be active at any time after it is armed.
+        let may_be_active = |it: &PlannedFault| {
+            it.at_ms <= ms && (it.trigger.is_some() || ms - it.at_ms < it.for_ms)
+        };
         let each = plan.iter().map(|it| match it.fault {
-            Fault::Drift { ppm, .. } if it.at_ms <= ms && ms - it.at_ms < it.for_ms => {
-                ppm.unsigned_abs()
-            }
+            Fault::Drift { ppm, .. } if may_be_active(it) => ppm.unsigned_abs(),
             _ => 0,
         });
         each.fold(0, u64::saturating_add)
@@ -403,7 +388,7 @@ fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_runner::plan::Target;
+    use gamekeeper_runner::plan::{Target, Trigger};
 
     #[test]
     fn only_overlapping_drift_faults_add_up() {
@@ -411,5 +396,7 @@ mod tests {
         let drift = |at_ms, ppm| PlannedFault::new(at_ms, 10, Fault::Drift { target, ppm });
         assert_eq!(peak_drift_ppm(&[drift(0, 300), drift(9, -400)]), 700);
         assert_eq!(peak_drift_ppm(&[drift(0, 300), drift(10, -400)]), 400);
+        let triggered = drift(0, 300).with_trigger(Trigger::on("serving"));
+        assert_eq!(peak_drift_ppm(&[triggered, drift(10, -400)]), 700);
     }
 }

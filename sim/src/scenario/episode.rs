@@ -6,16 +6,18 @@
 
 use super::conditions::Delays;
 use super::constraints::election_ms_max;
+use super::event_kind::Change;
 use super::feature::Feature;
 use super::io_errors::generate_error;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX};
-use super::operator::{Action, PlannedAction};
-use super::operator_plan::{generate_action, generate_aim, names_servers};
-use super::profile::{STORM_MS, near_a_timeout};
-use super::types::{AimedFaults, RecoveryStage, Scenario, Start, Workload};
+use super::operator::PlannedAction;
+use super::operator_plan::{generate_action, names_servers};
+use super::profile::near_a_timeout;
+use super::triggers::interrupt_reconfigurations;
+use super::types::{STORM_MS, Scenario, Start, Workload};
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;
-use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target, Trigger};
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, MS_MAX, ScenarioFile};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
@@ -27,23 +29,15 @@ const CAUSES_MAX: u64 = 3;
 const OPERATED_PERMILLE: u64 = 150;
 /// Share of the other episodes of an ensemble in which the leader's disk lags behind steady writes.
 const LEADER_DISK_PERMILLE: u64 = 150;
-/// Share of the faults after a leader's fault that wait for a stage of the victim's recovery.
-const AIMED_PERMILLE: u64 = 800;
+/// Share of the faults after a leader's fault that wait for the victim to change its role.
+const TRIGGERED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
 const ANY_FAULT_PERMILLE: u64 = 400;
 
 /// True if `seed` makes the run an episode. An episode derives its phases and clients from its own
 /// faults, so a file that sets any of these gets a storm, as does another intensity.
 pub(super) fn is_generated(scenario: &Scenario, file: &ScenarioFile, seed: u64) -> bool {
-    let keys = [
-        "kind",
-        "plan",
-        "aimed",
-        "operator",
-        "phases",
-        "start",
-        "workloads",
-    ];
+    let keys = ["kind", "plan", "operator", "phases", "start", "workloads"];
     !keys.iter().any(|key| file.has_key(key))
         && scenario.intensity_permille == INTENSITY_NORMAL
         && !fork(seed, "episode").chance(STORM_PERMILLE)
@@ -219,7 +213,7 @@ fn victim(scenario: &Scenario) -> u16 {
     fork(scenario.seed, "victim").range(1, members.into()) as u16
 }
 
-/// Generates the operator's plan, the aimed faults and the phases. The timeouts must be final.
+/// Generates the operator's plan and the phases. The timeouts must be final.
 pub(crate) fn add_script(
     scenario: &mut Scenario,
     params: &SystemParams,
@@ -227,23 +221,25 @@ pub(crate) fn add_script(
 ) {
     let timing = scenario.settings.timing;
     let settle_ms = election_ms_max(&timing).max(timing.session_timeout_ms);
-    let mut plan_ms = end_ms(&scenario.plan);
-    if !["plan", "aimed", "operator.plan"].into_iter().any(is_set) {
+    let mut plan = scenario.plan.clone();
+    if !["plan", "operator.plan"].into_iter().any(is_set) {
         let mut script = Script::generate(scenario, params);
         if is_set("phases.faults_ms") {
             script.end_at(scenario.phases.faults_ms);
         }
-        plan_ms = end_ms(&script.plan);
+        plan = script.plan;
         scenario.settings.operator.plan.extend(script.action);
-        scenario.settings.aimed.extend(script.aimed);
     }
+    let (triggered, timed): (Vec<_>, Vec<_>) =
+        plan.into_iter().partition(|it| it.trigger.is_some());
     let actions = scenario.settings.operator.plan.iter().map(|it| it.at_ms);
-    let fixed_ms = actions.fold(plan_ms, u64::max);
-    // A server may reach its stage only when the last fixed fault ends.
-    let aimed = scenario.settings.aimed.iter();
-    let span_ms = aimed
-        .map(|it| it.after_ms.max(fixed_ms) + end_ms(&it.plan))
-        .fold(fixed_ms, u64::max);
+    let fixed_ms = actions.fold(end_ms(&timed), u64::max);
+    // An event may occur only when the last fixed fault ends.
+    let latest_end_ms = |it: &PlannedFault| {
+        let start_ms = it.at_ms.max(fixed_ms).saturating_add(it.delay_ms());
+        start_ms.saturating_add(it.for_ms)
+    };
+    let span_ms = triggered.iter().map(latest_end_ms).fold(fixed_ms, u64::max);
     let phases = &mut scenario.phases;
     if !is_set("phases.warmup_ms") {
         // The random part varies the phase of the first fault within a tick.
@@ -257,21 +253,13 @@ pub(crate) fn add_script(
     }
 }
 
-/// Generates the faults that begin at fixed times, unless a file has its own actions or aimed faults.
+/// Generates the faults, unless a file has its own actions.
 pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
     let mut script = Script::generate(scenario, params);
     script.end_at(scenario.phases.faults_ms);
-    let settings = &scenario.settings;
-    let is_generated = settings
-        .aimed
-        .iter()
-        .all(|it| script.aimed.as_ref() == Some(it))
-        && settings
-            .operator
-            .plan
-            .iter()
-            .all(|it| script.action == Some(*it));
-    if is_generated {
+    let mut actions = scenario.settings.operator.plan.iter();
+    if actions.all(|it| script.action == Some(*it)) {
+        script.plan.sort_by_key(|planned| planned.at_ms);
         script.plan
     } else {
         Vec::new()
@@ -290,7 +278,6 @@ fn end_ms(plan: &[PlannedFault]) -> u64 {
 struct Script {
     action: Option<PlannedAction>,
     plan: Vec<PlannedFault>,
-    aimed: Option<AimedFaults>,
 }
 
 impl Script {
@@ -305,18 +292,18 @@ impl Script {
             rng: fork(scenario.seed, "script"),
         };
         if is_operated(scenario.seed) {
-            script.action = Some(generator.action());
+            let action = generator.action();
+            script.plan = interrupt_reconfigurations(scenario, &[action]);
+            script.action = Some(action);
         } else if is_about_leader_disk(scenario) {
             script.plan = vec![generator.leader_disk_fault()];
         } else {
             script.plan = generator.first_fault();
         }
         // Clients are promised most about a single fault, and an election offers most to aim at.
+        let hits_leader = |it: &PlannedFault| it.fault.targets() == [Target::Leader];
         let is_election = scenario.cluster.voters > 1
-            && script
-                .plan
-                .iter()
-                .all(|it| it.fault.targets() == [Target::Leader]);
+            && (script.action.is_some() || script.plan.iter().all(hits_leader));
         let weights = if is_election && !is_about_leader_disk(scenario) {
             [2, 6, 2]
         } else {
@@ -337,29 +324,23 @@ impl Script {
         if later_faults == 0 {
             return script;
         }
-        // The duration of an action is unknown, so only an aimed fault can follow it closely.
-        let plan = if script.action.is_some() || is_election && generator.rng.chance(AIMED_PERMILLE)
-        {
-            &mut script.aimed.insert(generator.aim(start_ms)).plan
-        } else {
-            &mut script.plan
-        };
+        // The duration of an action is unknown, so only a triggered fault can follow it closely.
+        if script.action.is_some() || is_election && generator.rng.chance(TRIGGERED_PERMILLE) {
+            script
+                .plan
+                .extend(generator.triggered_faults(start_ms, later_faults));
+            return script;
+        }
         for _ in 0..later_faults {
-            let next = match plan.last() {
-                Some(previous) => generator.fault_after(previous),
-                None => generator.aimed_fault(),
-            };
-            plan.push(next);
+            let previous = script.plan.last().expect("the script has its first fault");
+            script.plan.push(generator.fault_after(previous));
         }
         script
     }
 
     /// Drops the faults that cannot begin before this time.
     fn end_at(&mut self, end_ms: u64) {
-        self.plan.retain(|it| it.at_ms < end_ms);
-        if let Some(aimed) = &mut self.aimed {
-            aimed.plan.retain(|it| aimed.after_ms + it.at_ms < end_ms);
-        }
+        self.plan.retain(|it| it.at_ms + it.delay_ms() < end_ms);
     }
 
     fn add(&mut self, at_ms: u64, parts: Vec<PlannedFault>) {
@@ -377,13 +358,7 @@ struct Generator<'a> {
 impl Generator<'_> {
     fn action(&mut self) -> PlannedAction {
         let action = generate_action(&mut self.rng, self.scenario.cluster);
-        let reconfigures = matches!(action, Action::Add { .. } | Action::Remove { .. });
-        let aim = (reconfigures && self.rng.chance(300)).then(|| generate_aim(&mut self.rng));
-        PlannedAction {
-            at_ms: 0,
-            action,
-            aim,
-        }
+        PlannedAction { at_ms: 0, action }
     }
 
     /// Generates a fault that can always be injected. An outage of the network has several parts.
@@ -417,17 +392,35 @@ impl Generator<'_> {
         PlannedFault::new(0, self.duration_ms(), fault)
     }
 
-    /// Generates the fault that hits the victim in a stage of its recovery. A partition is most
-    /// likely, because it leaves the victim running with an outdated view of its peers.
-    fn aimed_fault(&mut self) -> PlannedFault {
-        let target = Target::Server(victim(self.scenario));
+    /// Generates a sequence of faults that begins when the victim next changes its role, from
+    /// `armed_ms` on.
+    fn triggered_faults(&mut self, armed_ms: u64, count: u64) -> Vec<PlannedFault> {
+        let victim = victim(self.scenario);
+        let roles = [Change::Looking, Change::Synchronising, Change::Serving];
+        let role = roles[self.rng.weighted(&[1, 3, 1])];
+        // A partition is most likely, because it leaves the victim running with an outdated view of
+        // its peers.
+        let target = Target::Server(victim);
         let direction = self.direction();
-        let fault = if self.rng.chance(400) {
+        let first = if self.rng.chance(400) {
             Fault::Isolate { target, direction }
         } else {
             self.server_fault(target)
         };
-        PlannedFault::new(0, self.duration_ms(), fault)
+        let mut sequence = vec![PlannedFault::new(0, self.duration_ms(), first)];
+        for previous in 0..count as usize - 1 {
+            let next = self.fault_after(&sequence[previous]);
+            sequence.push(next);
+        }
+        let wait_for_role = |planned: PlannedFault| {
+            let trigger = Trigger {
+                server: Some(victim),
+                delay_us: 1000 * planned.at_ms,
+                ..Trigger::on(role)
+            };
+            PlannedFault::new(armed_ms, planned.for_ms, planned.fault).with_trigger(trigger)
+        };
+        sequence.into_iter().map(wait_for_role).collect()
     }
 
     /// The time after a fault in which a server restarts, the ensemble recovers, and all clients notice.
@@ -532,21 +525,5 @@ impl Generator<'_> {
             + self
                 .rng
                 .pick(&[soon_ms, during_ms, previous.for_ms + soon_ms])
-    }
-
-    fn aim(&mut self, after_ms: u64) -> AimedFaults {
-        use RecoveryStage::*;
-        AimedFaults {
-            after_ms,
-            server: victim(self.scenario),
-            stage: self.rng.pick(&[
-                Looking,
-                Synchronising,
-                Synchronising,
-                Synchronising,
-                Serving,
-            ]),
-            plan: Vec::new(),
-        }
     }
 }

@@ -134,22 +134,15 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     problems.check_ranges("operator", &[("full_disk_ms", full_disk_ms, 0, day / 2)]);
     for (index, planned) in settings.operator.plan.iter().enumerate() {
         let key = format!("operator.plan[{index}]");
-        let aim_ms = planned.aim.map_or(1, |aim| aim.for_ms);
-        let times = [
-            ("at_ms", planned.at_ms, 0, day),
-            ("aim.for_ms", aim_ms, 1, day),
-        ];
-        problems.check_ranges(&key, &times);
-        if let Some(Target::Server(id)) = planned.action.target() {
-            problems.check_server_ids(&format!("{key}.action"), &[id], scenario.cluster);
-        }
-    }
-    for (index, aimed) in settings.aimed.iter().enumerate() {
-        let key = format!("aimed[{index}]");
-        problems.check_ranges(&key, &[("after_ms", aimed.after_ms, 0, day)]);
-        problems.check_server_ids(&format!("{key}.server"), &[aimed.server], cluster);
-        for (index, planned) in aimed.plan.iter().enumerate() {
-            problems.check_fault(&format!("{key}.plan[{index}]"), planned, cluster, day);
+        problems.check_ranges(&key, &[("at_ms", planned.at_ms, 0, day)]);
+        let key = format!("{key}.action");
+        match planned.action.target() {
+            Some(Target::Server(id)) => problems.check_server_ids(&key, &[id], scenario.cluster),
+            Some(Target::Event(_)) => {
+                let what = "only a fault has an event; use `leader`, `follower N` or `server N`";
+                problems.add(key, what);
+            }
+            Some(Target::Leader | Target::Follower(_)) | None => {}
         }
     }
     for (index, planned) in scenario.plan.iter().enumerate() {

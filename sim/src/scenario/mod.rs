@@ -5,6 +5,7 @@ mod complete;
 mod conditions;
 mod constraints;
 pub(crate) mod episode;
+mod event_kind;
 mod feature;
 mod io_errors;
 mod limits;
@@ -15,19 +16,19 @@ pub(crate) mod profile;
 mod sample;
 mod shrink;
 mod targets;
+mod triggers;
 mod types;
 mod vary;
 
 pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, session_margin_ms};
 pub use constraints::election_ms_max;
 pub(crate) use constraints::{DRIFT_FAULTS_PPM_MAX, needs_large_limits};
+pub use event_kind::{Change, EventKind, FileKind, MessageKind};
 pub use feature::Feature;
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use limits::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
-pub use operator::{Action, Aim, Divergence, HealthProbe, Operator, PlannedAction};
-pub use types::{
-    AimedFaults, Kind, PeerLinks, RecoveryStage, Scenario, Settings, Sizes, Start, Timing, Workload,
-};
+pub use operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
+pub use types::{Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
 
 pub(crate) use complete::complete;
 #[cfg(test)]

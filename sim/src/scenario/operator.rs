@@ -63,17 +63,12 @@ pub struct PlannedAction {
     /// Earliest start, in milliseconds after the start of the fault phase.
     pub at_ms: u64,
     pub action: Action,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub aim: Option<Aim>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Action {
-    /// Does nothing. This action exists only to carry an [`Aim`], for example one that targets the
-    /// first configuration entry during bootstrap.
-    Wait {},
     /// Adds voters: spares, or removed servers with their old data.
     Add {
         count: u16,
@@ -169,22 +164,23 @@ impl HealthProbe {
     pub const ALL: [HealthProbe; 2] = [HealthProbe::Srvr, HealthProbe::Readyz];
 }
 
-/// A fault that is timed to a reconfiguration. It hits the next server that creates a configuration
-/// entry, before the other servers have received the entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Aim {
-    /// Whether the entry is a joint configuration.
-    pub joint: bool,
-    /// The server is always isolated. If this is set, it also crashes shortly afterwards.
-    pub crash: bool,
-    pub for_ms: u64,
-}
-
 impl Action {
     /// The name in files and output.
     pub fn kind(&self) -> &'static str {
         self.into()
+    }
+
+    /// True if the action makes a leader create a configuration entry.
+    pub(super) fn reconfigures(&self) -> bool {
+        matches!(
+            self,
+            Action::Add { .. }
+                | Action::Remove { .. }
+                | Action::ChangeRole { .. }
+                | Action::ReplaceDisk { .. }
+                | Action::ReplaceAllDisks { .. }
+                | Action::RaiseLevel { .. }
+        )
     }
 
     pub fn target(&self) -> Option<Target> {

@@ -1,7 +1,7 @@
 //! Generates the operator's files and plan.
 
 use super::feature::Feature;
-use super::operator::{Action, Aim, Divergence, HealthProbe, Operator, PlannedAction};
+use super::operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
 use super::types::Scenario;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
@@ -95,16 +95,6 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let is_import = scenario.settings.start.epoch > 0;
     if rng.chance(NO_WARMUP_PERMILLE) && !is_import && !is_set("phases.warmup_ms") {
         scenario.phases.warmup_ms = 1;
-        let aim = rng.chance(600).then(|| Aim {
-            joint: false,
-            ..generate_aim(rng)
-        });
-        let action = Action::Wait {};
-        operator.plan.extend(aim.map(|_| PlannedAction {
-            at_ms: 0,
-            action,
-            aim,
-        }));
     }
     let faults_ms = scenario.phases.faults_ms.min(MS_MAX);
     let mut actions = opening(rng, cluster).into_iter();
@@ -113,15 +103,7 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         let action = actions
             .next()
             .unwrap_or_else(|| generate_action(rng, cluster));
-        let reconfigures = matches!(
-            action,
-            Action::Add { .. }
-                | Action::Remove { .. }
-                | Action::ChangeRole { .. }
-                | Action::ReplaceDisk { .. }
-        );
-        let aim = (reconfigures && rng.chance(500)).then(|| generate_aim(rng));
-        operator.plan.push(PlannedAction { at_ms, action, aim });
+        operator.plan.push(PlannedAction { at_ms, action });
         at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
     }
     undo_removals(&mut fork(scenario.seed, "undo"), &mut operator.plan);
@@ -150,11 +132,7 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             count: 1,
             absentee: true,
         };
-        operator.plan.push(PlannedAction {
-            at_ms,
-            action,
-            aim: None,
-        });
+        operator.plan.push(PlannedAction { at_ms, action });
     }
 }
 
@@ -176,7 +154,6 @@ fn add_rollout(scenario: &mut Scenario) {
     plan.push(PlannedAction {
         at_ms: rng.range(0, faults_ms / 4),
         action: Action::ReplaceAllDisks { probe, failover },
-        aim: rng.chance(500).then(|| generate_aim(rng)),
     });
     plan.sort_by_key(|planned| planned.at_ms);
 }
@@ -214,14 +191,13 @@ fn generate_rotation(
         all: rng.chance(700),
     });
     let at_ms = rng.range(0, faults_ms / 2);
-    let aim = None;
-    let planned = |action| PlannedAction { at_ms, action, aim };
+    let planned = |action| PlannedAction { at_ms, action };
     actions.into_iter().map(planned).collect()
 }
 
 /// True if the scenario file has values that depend on the size of the cluster.
 pub(super) fn names_servers(scenario: &Scenario, file: &ScenarioFile) -> bool {
-    let keys = ["plan", "aimed", "operator.plan", "network.links"];
+    let keys = ["plan", "operator.plan", "network.links"];
     keys.iter().any(|key| file.has_key(key)) || pins_clients(scenario)
 }
 
@@ -320,26 +296,13 @@ fn generate_upgrade(rng: &mut RandomStream, faults_ms: u64) -> Vec<PlannedAction
         } else {
             Action::Rollback { count }
         };
-        let aim = None;
-        plan.push(PlannedAction { at_ms, action, aim });
+        plan.push(PlannedAction { at_ms, action });
     }
     if rng.chance(800) {
         at_ms += rng.range(0, faults_ms / 6);
         let rollbacks = rng.pick(&[0, 1, 2, MACHINES_MAX]);
         let action = Action::RaiseLevel { rollbacks };
-        let aim = rng.chance(500).then(|| Aim {
-            joint: false,
-            ..generate_aim(rng)
-        });
-        plan.push(PlannedAction { at_ms, action, aim });
+        plan.push(PlannedAction { at_ms, action });
     }
     plan
-}
-
-pub(super) fn generate_aim(rng: &mut RandomStream) -> Aim {
-    Aim {
-        joint: rng.chance(350),
-        crash: rng.chance(300),
-        for_ms: rng.log_range(500, 8_000),
-    }
 }

@@ -9,7 +9,7 @@ use super::conditions::{Delays, meets_conditions};
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::feature::Feature;
 use super::limits::{REQUEST_WORK_MIN, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
-use super::types::{Scenario, Settings, Sizes, Start, Workload};
+use super::types::{STORM_MS, Scenario, Settings, Sizes, Start, Workload};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
@@ -22,8 +22,6 @@ use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 use std::ops::RangeInclusive;
 
-/// The usual length of a storm's fault phase.
-pub(super) const STORM_MS: u64 = 60_000;
 pub(super) const QUANTUM: &str = "peer_links.quantum_bytes";
 const PRODUCTION_PERMILLE: u64 = 333;
 const COSTLY_PERMILLE: u64 = 40;
@@ -257,7 +255,7 @@ pub(super) fn apply(
         add_clients(scenario, rng);
     }
     // The times in a file's plans are not scaled, so neither is the phase that contains them.
-    let fixed_times = ["phases.faults_ms", "plan", "aimed", "operator.plan"];
+    let fixed_times = ["phases.faults_ms", "plan", "operator.plan"];
     if fixed_times.iter().any(|key| file.has_key(key)) {
         scenario.phases.faults_ms = sampled_ms;
     }
@@ -751,8 +749,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
     lose_logs(&mut plan, scenario.seed);
     plan.extend(super::io_errors::generate(&usual));
     let rng = &mut fork(scenario.seed, "profile plan");
-    // Other faults would mask the effect of a long fault.
-    if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {
+    if settings.has_long_fault() {
         plan.retain(|_| rng.chance(250));
     }
     for planned in &mut plan {
@@ -770,7 +767,8 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
             plan.extend(faults_of(*feature, scenario, rng));
         }
     }
-    plan.retain(|planned| planned.at_ms < faults_ms);
+    plan.extend(super::triggers::generate(scenario, usual.phases.faults_ms));
+    plan.retain(|planned| planned.at_ms + planned.delay_ms() < faults_ms);
     plan.sort_by_key(|planned| planned.at_ms);
     plan
 }

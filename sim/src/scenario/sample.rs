@@ -46,7 +46,6 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         peer_links: PeerLinks::default(),
         workloads: workloads(seed),
         operator: operator_plan::generate_files(seed),
-        aimed: Vec::new(),
         probes: Vec::new(),
     };
     let mut scenario = Scenario::sample(seed, cluster, settings);
@@ -75,7 +74,7 @@ pub(crate) fn params(scenario: &Scenario) -> SystemParams {
 pub(super) fn add_full_disk(scenario: &mut Scenario, file: &ScenarioFile) {
     let rng = &mut fork(scenario.seed, "stays full");
     let operator = &mut scenario.settings.operator;
-    let explicit = ["plan", "aimed", "operator.plan", "operator.full_disk_ms"];
+    let explicit = ["plan", "operator.plan", "operator.full_disk_ms"];
     let may_fill = !explicit.iter().any(|key| file.has_key(key))
         && scenario.intensity_permille > 0
         && !operator.has_final_operation();

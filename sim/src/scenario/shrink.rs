@@ -8,19 +8,12 @@ use gamekeeper_runner::shrink::Shrinker;
 /// Values of this length are not shortened further.
 const VALUE_BYTES: u64 = 8;
 
-/// Removes aimed faults and operator actions, then whole workloads, then clients, and then reduces
+/// Removes operator actions, then whole workloads, then clients, and then reduces
 /// the size of their operations.
 pub(crate) fn shrink_settings(shrinker: &mut Shrinker<'_, impl System<Settings = Settings>>) {
-    shrinker.try_with(|s| s.settings.aimed.clear());
-    for aim in 0..shrinker.best().settings.aimed.len() {
-        for at in (0..shrinker.best().settings.aimed[aim].plan.len()).rev() {
-            shrinker.try_with(|s| _ = s.settings.aimed[aim].plan.remove(at));
-        }
-    }
     shrinker.try_with(|s| s.settings.operator.plan.clear());
     for at in (0..shrinker.best().settings.operator.plan.len()).rev() {
         if !shrinker.try_with(|s| _ = s.settings.operator.plan.remove(at)) {
-            shrinker.try_with(|s| s.settings.operator.plan[at].aim = None);
             shrinker.try_with(|s| s.settings.operator.plan[at].at_ms /= 2);
         }
     }

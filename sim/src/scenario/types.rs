@@ -3,10 +3,12 @@
 use super::feature::Feature;
 use super::operator::Operator;
 use gamekeeper_core::base::limits::LINK_QUANTUM_BYTES;
-use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// The usual length of a storm's fault phase.
+pub(super) const STORM_MS: u64 = 60_000;
 
 pub type Scenario = gamekeeper_runner::scenario::Scenario<Settings>;
 
@@ -24,7 +26,6 @@ pub struct Settings {
     pub peer_links: PeerLinks,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
-    pub aimed: Vec<AimedFaults>,
     /// The probes that a run must reach in order to have tested what the scenario is about.
     pub probes: Vec<String>,
 }
@@ -65,32 +66,6 @@ pub enum Kind {
     Episode,
 }
 
-/// Faults that are injected when a server first enters a stage during the fault phase.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AimedFaults {
-    /// The earliest moment, in milliseconds after the start of the fault phase.
-    #[serde(default)]
-    pub after_ms: u64,
-    pub server: u16,
-    pub stage: RecoveryStage,
-    /// The times count from that moment.
-    pub plan: Vec<PlannedFault>,
-}
-
-/// A stage of a server's way back into the ensemble.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "kebab-case")]
-#[strum(serialize_all = "kebab-case")]
-pub enum RecoveryStage {
-    /// The server has no leader.
-    Looking,
-    /// The server has chosen a leader, or has been elected.
-    Synchronising,
-    /// The server leads, follows or observes.
-    Serving,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Timing {
     /// `tickTime`.
@@ -118,6 +93,11 @@ pub struct Timing {
 impl Settings {
     pub fn has(&self, feature: Feature) -> bool {
         self.profile.contains(&feature)
+    }
+
+    /// True if the run is about one long fault, whose effect other faults would mask.
+    pub(super) fn has_long_fault(&self) -> bool {
+        self.has(Feature::LongFault) || self.has(Feature::NameOutage)
     }
 }
 
@@ -168,17 +148,6 @@ impl fmt::Display for Settings {
             })
             .collect();
         writeln!(f, "clients    {}", workload.join(", "))?;
-        for AimedFaults {
-            server,
-            stage,
-            plan,
-            ..
-        } in &self.aimed
-        {
-            let kinds =
-                Vec::from_iter(plan.iter().map(|it| it.fault.kind().to_string())).join(", ");
-            writeln!(f, "aimed      {kinds} when server {server} is {stage}")?;
-        }
         write!(f, "{}", self.operator)
     }
 }

@@ -15,21 +15,12 @@ const PIPELINE_MAX: u64 = 16;
 const ACTIONS_MAX: usize = 8;
 
 /// Restores the load that shrinking has removed from `original` or raises it, repeats the operator's
-/// actions, lengthens aimed faults, or changes how often servers take snapshots.
+/// actions, or changes how often servers take snapshots.
 pub(crate) fn vary_settings(scenario: &mut Scenario, original: &Scenario, rng: &mut RandomStream) {
     let settings = &mut scenario.settings;
     let actions = &mut settings.operator.plan;
     if !actions.is_empty() && rng.chance(400) {
         repeat_actions(actions, scenario.phases.faults_ms);
-    } else if !settings.aimed.is_empty() && rng.chance(400) {
-        let percent = rng.pick(&[50, 200, 300]);
-        for aimed in &mut settings.aimed {
-            // The other faults may have moved.
-            aimed.after_ms = 0;
-            for planned in &mut aimed.plan {
-                planned.for_ms = (planned.for_ms * percent).div_ceil(100);
-            }
-        }
     } else if settings.workloads.is_empty() || rng.chance(200) {
         settings.workloads = original.settings.workloads.clone();
     } else if rng.chance(250) {

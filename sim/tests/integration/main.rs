@@ -18,3 +18,4 @@ mod sim_ci;
 #[cfg(target_os = "linux")]
 mod supervisor;
 mod sweep;
+mod triggers;

@@ -157,7 +157,7 @@ fn explicit_plan_gets_no_generated_faults_incidents_or_actions() {
     for more in ["", "kind = 'episode'", "operator.reconfig_enabled = true"] {
         for scenario in scenarios(&format!("plan = []\n{more}"), 60) {
             let settings = &scenario.settings;
-            assert!(scenario.plan.is_empty() && settings.aimed.is_empty());
+            assert!(scenario.plan.is_empty());
             assert!(!scenario.phases.has_bare_quorum());
             assert!(!READ_AT_RUN_TIME[1..].iter().any(|it| settings.has(*it)));
             assert!(

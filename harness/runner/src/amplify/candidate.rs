@@ -13,7 +13,15 @@ const REDUNDANCY_SEEDS: u64 = 48;
 /// A table with a longer line becomes a section.
 const LINE_CHARS_MAX: usize = 120;
 /// The keys that come first in a table. The others are sorted.
-const LEADING_KEYS: [&str; 5] = ["at_ms", "for_ms", "kind", "target", "warmup_ms"];
+const LEADING_KEYS: [&str; 7] = [
+    "at_ms",
+    "trigger",
+    "event",
+    "for_ms",
+    "kind",
+    "target",
+    "warmup_ms",
+];
 
 pub const PLAN: &str = "plan";
 pub const PHASES: &str = "phases";

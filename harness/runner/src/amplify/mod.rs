@@ -106,7 +106,12 @@ pub fn amplify<S: System>(
         .map_or(Failure::Recorded(signature.clone()), Failure::Reproduced);
     let mut sampler = Sampler::new(system, options, failure, &first);
     sampler.run_control(scenario);
-    let mut mutator = Mutator::new(system, scenario);
+    // Mutations add faults of the original run, and few of its triggers have fired.
+    let mut original = scenario.clone();
+    if reproduced.is_some() {
+        original.drop_unfired(&first.triggers);
+    }
+    let mut mutator = Mutator::new(system, &original);
 
     let candidates = if reproduced.is_some() {
         let by_id = shrink(&mut sampler, scenario, &first)?;
@@ -204,6 +209,7 @@ fn shrink<S: System>(
                 shrinker.try_with(|it| {
                     it.end_faults_at(it.phases.faults_ms.min(end_ms(&it.plan) + settle_ms))
                 });
+                shrinker.simplify_triggers();
                 system.shrink(shrinker);
                 if *shrinker.best() == before {
                     break;

@@ -37,6 +37,8 @@ enum Mutation {
     ResizeFault,
     /// Starts a fault with, during or soon after another one.
     MoveFault,
+    /// Arms a trigger with the previous fault, or changes its occurrence or its delay.
+    Retrigger,
     Retarget,
     /// Makes a fault more severe, or lets it hit more servers.
     Widen,
@@ -52,7 +54,7 @@ enum Mutation {
 }
 
 /// The mutations with their weights.
-const MUTATIONS: [(Mutation, u64); 13] = [
+const MUTATIONS: [(Mutation, u64); 14] = [
     (Mutation::DropFault, 5),
     (Mutation::DropPrefix, 2),
     (Mutation::AddFault, 2),
@@ -66,6 +68,7 @@ const MUTATIONS: [(Mutation, u64); 13] = [
     (Mutation::LengthenWarmup, 1),
     (Mutation::TogglePins, 3),
     (Mutation::Settings, 6),
+    (Mutation::Retrigger, 6),
 ];
 
 pub struct Mutator<'a, S: System> {
@@ -152,7 +155,12 @@ impl<'a, S: System> Mutator<'a, S> {
             name: None,
         });
         for _ in 0..self.rng.range(1, 4) {
-            let index = self.rng.weighted(&MUTATIONS.map(|(_, weight)| weight));
+            let has_trigger = child.scenario.plan.iter().any(|it| it.trigger.is_some());
+            let weights = MUTATIONS.map(|(mutation, weight)| match mutation {
+                Mutation::Retrigger if !has_trigger => 0,
+                _ => weight,
+            });
+            let index = self.rng.weighted(&weights);
             self.apply(MUTATIONS[index].0, &mut child);
             child.scenario.plan.sort_by_key(|planned| planned.at_ms);
         }
@@ -233,6 +241,7 @@ impl<'a, S: System> Mutator<'a, S> {
             Mutation::MoveFault => {
                 scenario.plan[index].at_ms = self.sample_start_ms(&scenario.plan)
             }
+            Mutation::Retrigger => self.retrigger(&mut scenario.plan),
             Mutation::Retarget => {
                 self.retarget(&mut scenario.plan[index].fault, scenario.cluster.voters)
             }
@@ -250,6 +259,22 @@ impl<'a, S: System> Mutator<'a, S> {
             + self
                 .rng
                 .pick(&[soon_ms, during_ms, near_end_ms, anchor.for_ms + soon_ms])
+    }
+
+    fn retrigger(&mut self, plan: &mut [PlannedFault]) {
+        let triggered = (0..plan.len()).filter(|index| plan[*index].trigger.is_some());
+        let index = self.rng.pick(&Vec::from_iter(triggered));
+        let previous_ms = plan[..index].last().map_or(0, |it| it.at_ms);
+        let planned = &mut plan[index];
+        let trigger = planned
+            .trigger
+            .as_mut()
+            .expect("the fault was chosen for it");
+        match self.rng.below(3) {
+            0 => planned.at_ms = previous_ms,
+            1 => trigger.nth = self.rng.range(1, trigger.nth + 1),
+            _ => trigger.delay_us = trigger.delay_us * self.rng.pick(&[0, 50, 200]) / 100,
+        }
     }
 
     fn retarget(&mut self, fault: &mut Fault, voters: u16) {
@@ -405,10 +430,10 @@ pub fn settle_ms<S: System>(system: &S, scenario: &Scenario<S::Settings>) -> u64
         .max(1)
 }
 
-/// The time at which the last fault ends.
+/// The time at which the last fault ends, if every trigger fires as soon as it is armed.
 pub fn end_ms(plan: &[PlannedFault]) -> u64 {
     plan.iter()
-        .map(|it| it.at_ms + it.for_ms.max(1))
+        .map(|it| it.at_ms + it.delay_ms() + it.for_ms.max(1))
         .max()
         .unwrap_or(0)
 }

@@ -2,7 +2,7 @@
 
 use super::candidate::Candidate;
 use super::*;
-use crate::plan::{Direction, Fault, FaultKind, KillMode, PlannedFault};
+use crate::plan::{Direction, Fault, FaultKind, KillMode, PlannedFault, Trigger};
 use crate::scenario::Problems;
 use crate::testing::{NoSettings, TestSystem};
 use crate::{Run, SystemParams};
@@ -63,6 +63,10 @@ impl System for Synthetic {
     }
 
     fn check(&self, _: &Plain, _: Cluster, _: &mut Problems) {}
+
+    fn event_kinds(&self) -> Vec<String> {
+        TestSystem.event_kinds()
+    }
 
     fn params(&self, scenario: &Plain) -> SystemParams {
         TestSystem.params(scenario)
@@ -281,4 +285,32 @@ fn candidate_that_pins_everything_reads_back_equal() {
         let file = Candidate::new(scenario.clone()).file();
         assert_eq!(file.resolve(&TestSystem, Some(seed), None), Ok(scenario));
     }
+}
+
+#[test]
+fn trigger_is_moved_to_the_occurrence_at_which_other_seeds_fail() {
+    let system = Synthetic::new(|scenario| {
+        let critical_nth = if scenario.seed == SEED { 3 } else { 2 };
+        let mut triggers = scenario.plan.iter().flat_map(|it| &it.trigger);
+        triggers
+            .any(|it| it.nth == critical_nth)
+            .then_some("lost vote")
+    });
+    let mut scenario = original();
+    scenario.plan[0].trigger = Some(Trigger {
+        nth: 3,
+        ..Trigger::on("sent Vote")
+    });
+    let options = Options {
+        budget: Duration::from_secs(1_000),
+        jobs: 1,
+        interrupted: &AtomicBool::new(false),
+        on_progress: &|_| (),
+    };
+    let found = amplify(&system, &scenario, None, &options)
+        .unwrap()
+        .found
+        .unwrap();
+    let trigger = r#"trigger = { event = "sent Vote", nth = 2 }"#;
+    assert!(found.text.contains(trigger), "{}", found.text);
 }

@@ -14,13 +14,13 @@ const DOWN: Skipped = "the server was down";
 const ALONE: Skipped = "there is no other node";
 
 impl Nemesis {
-    /// Injects a fault now, if it is possible, and counts it.
+    /// Injects a fault now, if it is possible, and counts it. Returns false if it is skipped.
     pub fn inject(
         &mut self,
         now_ns: u64,
         planned: &PlannedFault,
         injector: &mut dyn FaultInjector,
-    ) {
+    ) -> bool {
         let fault = &planned.fault;
         let description = self.describe(planned);
         // Resolve the targets first, because a kill changes which server leads.
@@ -33,7 +33,8 @@ impl Nemesis {
                 .collect(),
             during_ns: now_ns..now_ns + planned.for_ms * NS_PER_MS,
         };
-        match self.try_inject(now_ns, planned, injector) {
+        let result = self.try_inject(now_ns, planned, injector);
+        match result {
             // These faults are counted later, when they kill the server.
             Ok(()) if matches!(fault, Fault::KillAt { .. }) || fault.kind().is_aimed_cut() => {
                 self.injected.push(injected)
@@ -47,6 +48,7 @@ impl Nemesis {
             }
             Err(reason) => self.skip(fault.kind(), reason),
         }
+        result.is_ok()
     }
 
     fn try_inject(

@@ -2,7 +2,7 @@
 //!
 //! It is a state machine without a clock: [`Nemesis::next_ns`] returns the time of the next action,
 //! and [`Nemesis::step`] performs it. The caller reports the roles, recoveries, halts and crash
-//! points of the servers.
+//! points of the servers, and passes on the faults that [`Triggers`] has fired.
 //!
 //! Before it corrupts a disk, the nemesis consults the corruption budget, which limits how many
 //! voters may be corrupt at the same time. A fault that cannot be injected is counted as skipped,
@@ -17,9 +17,11 @@ mod inject;
 mod maintenance;
 #[cfg(test)]
 mod tests;
+mod triggers;
 mod world;
 
 pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
+pub use triggers::{Fired, Occurrence, Triggers};
 pub use world::{ServerFaults, WorldFaultInjector};
 
 use crate::SystemParams;
@@ -120,6 +122,8 @@ struct Counts {
     /// The part of `killed` in which a server had stopped itself after an error.
     halted: u64,
     bare_quorum_kills: u64,
+    /// For each kind of event, the numbers of the occurrences that have triggered an injected fault.
+    disturbed: BTreeMap<String, BTreeSet<u64>>,
 }
 
 impl FaultCounts {
@@ -131,6 +135,10 @@ impl FaultCounts {
         outcome.stops = counts.stopped;
         outcome.halts = counts.halted;
         outcome.bare_quorum_kills = counts.bare_quorum_kills;
+        for (event, occurrences) in &counts.disturbed {
+            let of_event = outcome.event_counts.entry(event.clone()).or_default();
+            of_event.disturbed = occurrences.len() as u64;
+        }
     }
 
     /// True if no fault has been injected.
@@ -174,6 +182,7 @@ struct Armed {
 #[derive(Clone, Debug)]
 enum Action {
     Inject(PlannedFault),
+    InjectFired(Fired),
     End(Vec<Condition>),
     UndoAdjustment(Adjustment, i64),
     Start(u16),
@@ -252,9 +261,9 @@ impl Nemesis {
         Nemesis { names, ..self }
     }
 
-    /// Schedules faults whose times are relative to `faults_start_ns`.
+    /// Schedules the faults without a trigger, whose times are relative to `faults_start_ns`.
     pub fn schedule_plan(&mut self, plan: &[PlannedFault], faults_start_ns: u64) {
-        for planned in plan {
+        for planned in plan.iter().filter(|it| it.trigger.is_none()) {
             let at_ns = faults_start_ns + planned.at_ms * NS_PER_MS;
             self.schedule_action(at_ns, Action::Inject(planned.clone()));
         }
@@ -533,7 +542,8 @@ impl Nemesis {
 
     fn perform(&mut self, now_ns: u64, action: Action, injector: &mut dyn FaultInjector) {
         match action {
-            Action::Inject(planned) => self.inject(now_ns, &planned, injector),
+            Action::Inject(planned) => _ = self.inject(now_ns, &planned, injector),
+            Action::InjectFired(fired) => self.inject_fired(fired, injector),
             Action::End(conditions) => self.end(&conditions, injector),
             Action::UndoAdjustment(adjustment, amount) => {
                 let amounts = self.adjustments.entry(adjustment).or_default();
@@ -686,6 +696,10 @@ impl Nemesis {
 
     /// Resolves a target to a server in the current state. A fault for a server that is stopped for
     /// maintenance hits a voter instead.
+    ///
+    /// # Panics
+    ///
+    /// For a server of an event, which a valid scenario names only in a fault with a trigger.
     pub fn resolve(&self, target: Target) -> u16 {
         match target {
             Target::Server(id) if self.tracked[&id].stopped => {
@@ -693,6 +707,7 @@ impl Nemesis {
                 voters[usize::from(id) % voters.len()]
             }
             Target::Server(id) => id,
+            Target::Event(_) => panic!("`{target}` has no event"),
             Target::Leader => self.leader(),
             Target::Follower(nth) => {
                 let leader = self.leader();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::System;
-use crate::plan::{Direction, Fault};
+use crate::plan::{Direction, Fault, Party, Trigger};
 use crate::testing::TestSystem;
 use std::collections::BTreeSet;
 
@@ -331,4 +331,126 @@ fn refusing_server_is_otherwise_healthy_only_without_another_fault() {
     let health = health_during(&[refuse()]);
     assert!(health.is_refusing && !health.works);
     assert!(!health_during(&[refuse(), Fault::Pause { target }]).is_refusing);
+}
+
+/// The indices in `TestSystem::event_kinds`.
+const SENT_VOTE: usize = 0;
+const SYNC: usize = 2;
+
+fn kill_of(party: Party, at_ms: u64, trigger: Trigger) -> PlannedFault {
+    let kill = Fault::Kill {
+        target: Target::Event(party),
+        mode: KillMode::Crash,
+    };
+    PlannedFault::new(at_ms, 1_000, kill).with_trigger(trigger)
+}
+
+fn event(at_ms: u64, kind: usize, server: u16) -> Occurrence {
+    Occurrence {
+        at_ns: at_ms * MS,
+        kind,
+        server,
+        peer: None,
+    }
+}
+
+/// Feeds events to the triggers of a plan whose fault phase lasts 100 ms. Returns the injector's
+/// calls, and the outcome.
+fn run_triggers(plan: Vec<PlannedFault>, events: &[Occurrence]) -> (Vec<String>, Outcome) {
+    let mut scenario = TestSystem.generate(1, 0);
+    scenario.phases.faults_ms = 100;
+    scenario.plan = plan.clone();
+    let mut triggers = Triggers::new(&scenario, TestSystem.event_kinds(), 0);
+    let mut nemesis = nemesis(plan);
+    let mut injector = RecordingInjector::default();
+    for occurrence in events {
+        for fired in triggers.observe(*occurrence) {
+            nemesis.schedule_fired(fired);
+        }
+    }
+    nemesis.step(500 * MS, &mut injector);
+    let mut outcome = outcome(&nemesis);
+    triggers.add_to(&mut outcome);
+    (injector.lines, outcome)
+}
+
+#[test]
+fn trigger_fires_once_at_the_nth_occurrence_after_it_is_armed() {
+    let trigger = Trigger {
+        nth: 2,
+        delay_us: 250,
+        ..Trigger::on("sync")
+    };
+    let events = [
+        event(5, SYNC, 1),
+        event(10, SYNC, 1),
+        event(11, SENT_VOTE, 1),
+        event(12, SYNC, 2),
+        event(13, SYNC, 3),
+    ];
+    let (calls, outcome) = run_triggers(vec![kill_of(Party::Server, 10, trigger)], &events);
+    assert_eq!(calls, ["kill 2"]);
+    assert_eq!(outcome.triggers[0].fired_ns, Some(12_250_000));
+    let counts = outcome.event_counts["sync"];
+    assert_eq!((counts.occurred, counts.disturbed), (4, 1));
+    assert_eq!(outcome.event_counts["sent Vote"].disturbed, 0);
+}
+
+#[test]
+fn trigger_for_one_server_ignores_the_others() {
+    let trigger = Trigger {
+        server: Some(3),
+        ..Trigger::on("sync")
+    };
+    let events = [event(1, SYNC, 1), event(2, SYNC, 3)];
+    let (calls, _) = run_triggers(vec![kill_of(Party::Server, 0, trigger)], &events);
+    assert_eq!(calls, ["kill 3"]);
+}
+
+#[test]
+fn peer_is_the_other_end_or_else_the_leader_or_its_follower() {
+    // Without a leader, server 1 stands for it.
+    for (server, peer, expected) in [
+        (2, Some(3), "kill 3"),
+        (2, None, "kill 1"),
+        (1, None, "kill 2"),
+    ] {
+        let occurrence = Occurrence {
+            peer,
+            ..event(1, SENT_VOTE, server)
+        };
+        let plan = vec![kill_of(Party::Peer, 0, Trigger::on("sent Vote"))];
+        assert_eq!(run_triggers(plan, &[occurrence]).0, [expected]);
+    }
+}
+
+#[test]
+fn no_trigger_fires_after_the_fault_phase() {
+    for (event_ms, delay_us) in [(100, 0), (99, 1_000)] {
+        let trigger = Trigger {
+            delay_us,
+            ..Trigger::on("sync")
+        };
+        let plan = vec![kill_of(Party::Server, 0, trigger)];
+        let (calls, outcome) = run_triggers(plan, &[event(event_ms, SYNC, 1)]);
+        assert!(calls.is_empty());
+        assert_eq!(outcome.triggers[0].fired_ns, None);
+    }
+}
+
+#[test]
+fn triggered_corruption_is_within_the_budget() {
+    let corrupt = |nth| {
+        let target = Target::Event(Party::Server);
+        let trigger = Trigger {
+            nth,
+            ..Trigger::on("sync")
+        };
+        PlannedFault::new(0, 0, Fault::CorruptLog { target }).with_trigger(trigger)
+    };
+    let events = [event(1, SYNC, 1), event(2, SYNC, 2)];
+    let (calls, outcome) = run_triggers(vec![corrupt(1), corrupt(2)], &events);
+    assert_eq!(calls, ["Log 1"]);
+    assert_eq!(outcome.event_counts["sync"].disturbed, 1);
+    assert_eq!(outcome.skipped.len(), 1);
 }

@@ -126,13 +126,12 @@ fn long_outage<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
         && faults_ms > ABSENCE_MS_MIN
         && rng.chance(ABSENCE_PERMILLE);
     let for_ms = rng.range(ABSENCE_MS_MIN, faults_ms.max(ABSENCE_MS_MIN));
-    wanted.then(|| PlannedFault {
-        at_ms: faults_ms - for_ms,
-        for_ms,
-        fault: Fault::Kill {
+    wanted.then(|| {
+        let kill = Fault::Kill {
             target: Target::Server(rng.range(1, scenario.cluster.voters.into()) as u16),
             mode: KillMode::Crash,
-        },
+        };
+        PlannedFault::new(faults_ms - for_ms, for_ms, kill)
     })
 }
 

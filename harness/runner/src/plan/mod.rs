@@ -1,4 +1,4 @@
-//! The plan: every fault of a run with its time.
+//! The plan: every fault of a run with its time, or with the event that triggers it.
 //!
 //! The plan only describes faults; the nemesis injects them if the corruption budget allows it.
 //! Times count from the start of the fault phase. A target such as `leader` is resolved when the
@@ -10,10 +10,12 @@
 pub mod generate;
 mod interruption;
 mod io_error;
+mod trigger;
 
 pub use gamekeeper_world::StallPlace;
 pub use interruption::{Interruption, StepFault};
 pub use io_error::{DiskOperation, Restart};
+pub use trigger::{Party, Trigger};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -22,7 +24,8 @@ use std::str::FromStr;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedFault {
-    /// Milliseconds after the start of the fault phase.
+    /// When the fault begins, or when its trigger is armed, in milliseconds after the start of the
+    /// fault phase.
     pub at_ms: u64,
     /// The time until the partition heals, the server restarts, or the disk recovers. A corruption
     /// fault with a duration also kills the server and keeps it down for that time. Without a
@@ -31,6 +34,8 @@ pub struct PlannedFault {
     #[serde(default)]
     pub for_ms: u64,
     pub fault: Fault,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trigger: Option<Trigger>,
 }
 
 impl PlannedFault {
@@ -39,7 +44,23 @@ impl PlannedFault {
             at_ms,
             for_ms,
             fault,
+            trigger: None,
         }
+    }
+
+    /// Makes the fault wait, from its time on, for an event.
+    pub fn with_trigger(self, trigger: Trigger) -> PlannedFault {
+        PlannedFault {
+            trigger: Some(trigger),
+            ..self
+        }
+    }
+
+    /// The time from the trigger's event to the fault, rounded up, or 0 without a trigger.
+    pub fn delay_ms(&self) -> u64 {
+        self.trigger
+            .as_ref()
+            .map_or(0, |it| it.delay_us.div_ceil(1000))
     }
 }
 
@@ -52,6 +73,8 @@ pub enum Target {
     /// The n-th voter (from 1, sorted by id) that is not the leader.
     Follower(u16),
     Server(u16),
+    /// A server of the event that triggers the fault.
+    Event(Party),
 }
 
 impl fmt::Display for Target {
@@ -60,6 +83,7 @@ impl fmt::Display for Target {
             Target::Leader => write!(f, "leader"),
             Target::Follower(nth) => write!(f, "follower {nth}"),
             Target::Server(id) => write!(f, "server {id}"),
+            Target::Event(party) => write!(f, "event {party}"),
         }
     }
 }
@@ -79,10 +103,14 @@ impl FromStr for Target {
             None if text == "leader" => Some(Target::Leader),
             Some(("follower", nth)) => number(nth).map(Target::Follower),
             Some(("server", id)) => number(id).map(Target::Server),
+            Some(("event", party)) => party.parse().ok().map(Target::Event),
             None | Some(_) => None,
         };
         target.ok_or_else(|| {
-            format!("`{text}` is not a target; use `leader`, `follower N` or `server N`")
+            format!(
+                "`{text}` is not a target; use `leader`, `follower N` or `server N`, \
+                 or with a trigger `event server` or `event peer`"
+            )
         })
     }
 }
@@ -678,10 +706,17 @@ mod tests {
 
     #[test]
     fn target_round_trips_through_its_text() {
-        for target in [Target::Leader, Target::Follower(2), Target::Server(5)] {
+        for target in [
+            Target::Leader,
+            Target::Follower(2),
+            Target::Server(5),
+            Target::Event(Party::Peer),
+        ] {
             assert_eq!(target.to_string().parse(), Ok(target));
         }
-        for text in ["", "boss", "server", "server 0", "server x", "leader 1"] {
+        for text in [
+            "", "boss", "server", "server 0", "server x", "leader 1", "event", "event 1",
+        ] {
             assert!(text.parse::<Target>().is_err(), "{text}");
         }
     }

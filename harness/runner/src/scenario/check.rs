@@ -3,7 +3,7 @@
 
 use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
 use crate::System;
-use crate::plan::{CrashPoint, Fault, FaultKind, PlannedFault, Target};
+use crate::plan::{CrashPoint, Fault, FaultKind, PlannedFault, Target, Trigger};
 use gamekeeper_reports::rundir::Cluster;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -65,17 +65,11 @@ impl Problems {
     }
 
     /// Checks the servers, times and parameters of a fault that must begin by `at_ms_max`.
-    pub fn check_fault(
-        &mut self,
-        key: &str,
-        planned: &PlannedFault,
-        cluster: Cluster,
-        at_ms_max: u64,
-    ) {
+    fn check_fault(&mut self, key: &str, planned: &PlannedFault, cluster: Cluster, at_ms_max: u64) {
         let named = planned.fault.targets().into_iter();
         let named = named.filter_map(|target| match target {
             Target::Server(id) => Some(id),
-            Target::Leader | Target::Follower(_) => None,
+            Target::Leader | Target::Follower(_) | Target::Event(_) => None,
         });
         let fault_key = format!("{key}.fault");
         self.check_server_ids(&fault_key, &Vec::from_iter(named), cluster);
@@ -87,6 +81,19 @@ impl Problems {
             ],
         );
         check_parameters(&fault_key, &planned.fault, self);
+        let mut targets = planned.fault.targets().into_iter();
+        if let Some(trigger) = &planned.trigger {
+            let key = format!("{key}.trigger");
+            let ranges = [
+                ("nth", trigger.nth, 1, SIZE_MAX),
+                ("delay_us", trigger.delay_us, 0, 1000 * MS_MAX),
+            ];
+            self.check_ranges(&key, &ranges);
+            self.check_server_ids(&format!("{key}.server"), trigger.server.as_slice(), cluster);
+        } else if let Some(target) = targets.find(|it| matches!(it, Target::Event(_))) {
+            let what = format!("`{target}` needs a `trigger`; add one, or name another target");
+            self.add(fault_key, what);
+        }
     }
 
     /// Adds an error. `key` is the path in the file, for example `plan[2].fault.target`.
@@ -238,6 +245,37 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
     }
 }
 
+/// Reports every trigger whose event is not among `event_kinds`.
+pub(super) fn check_events(plan: &[PlannedFault], event_kinds: &[String], problems: &mut Problems) {
+    for (index, planned) in plan.iter().enumerate() {
+        let Some(Trigger { event, .. }) = &planned.trigger else {
+            continue;
+        };
+        if event_kinds.is_empty() {
+            let what = "this simulator has no events; remove the trigger, and set `at_ms`";
+            problems.add(format!("plan[{index}].trigger"), what);
+        } else if !event_kinds.contains(event) {
+            let similar = similar_names(event, event_kinds).join("`, `");
+            let what = format!("there is no event `{event}`; try `{similar}`");
+            problems.add(format!("plan[{index}].trigger.event"), what);
+        }
+    }
+}
+
+/// Returns those of `known` that have the most words in common with `name`.
+pub fn similar_names<'a>(name: &str, known: &'a [String]) -> Vec<&'a str> {
+    let name = name.to_lowercase();
+    let words = name.split(|c: char| !c.is_alphabetic());
+    let words = Vec::from_iter(words.filter(|it| it.len() > 3));
+    let common = |other: &str| {
+        let other = other.to_lowercase();
+        words.iter().filter(|it| other.contains(*it)).count()
+    };
+    let most = known.iter().map(|it| common(it)).max();
+    let known = known.iter().map(String::as_str);
+    known.filter(|it| Some(common(it)) == most).collect()
+}
+
 /// Reports every number of a fault that is out of range.
 fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
     let mut within = |name: &str, value: u64, min: u64, max: u64| {
@@ -377,6 +415,10 @@ pub(super) fn check_effects<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         if planned.at_ms == end_ms {
             let what = format!("must be below {end_ms}, when the faults end (`phases.faults_ms`)");
             problems.add(format!("plan[{index}].at_ms"), what);
+        } else if (1..=planned.delay_ms()).contains(&end_ms.saturating_sub(planned.at_ms)) {
+            let what =
+                format!("must end before {end_ms} ms, when the faults end (`phases.faults_ms`)");
+            problems.add(format!("plan[{index}].trigger.delay_us"), what);
         }
         for target in planned.fault.targets() {
             if let Target::Follower(nth) = target

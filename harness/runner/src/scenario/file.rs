@@ -3,7 +3,9 @@
 //! All errors in a file are reported together, each with its line number. A file written by
 //! [`Scenario::to_toml`] reads back as an equal scenario.
 
-use super::check::{Problem, Problems, check, check_effects, check_servers, check_support};
+use super::check::{
+    Problem, Problems, check, check_effects, check_events, check_servers, check_support,
+};
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
 use crate::plan::Target;
@@ -153,7 +155,10 @@ impl ScenarioFile {
         system.adjust(&mut scenario, self, &mut problems);
         let phases = &mut scenario.phases;
         if !is_set("phases.faults_ms") {
-            let ends = (scenario.plan.iter()).map(|p| p.at_ms.saturating_add(p.for_ms.max(1)));
+            let ends = scenario.plan.iter().map(|planned| {
+                let start_ms = planned.at_ms.saturating_add(planned.delay_ms());
+                start_ms.saturating_add(planned.for_ms.max(1))
+            });
             phases.faults_ms = phases.faults_ms.max(ends.max().unwrap_or(0));
         }
         // Validate against the smallest cluster that any seed could give this file, so that the
@@ -315,6 +320,7 @@ fn check_all<S: System>(
 ) {
     check(scenario, problems);
     check_servers(scenario, cluster, problems);
+    check_events(&scenario.plan, &system.event_kinds(), problems);
     system.check(scenario, cluster, problems);
 }
 
@@ -529,6 +535,40 @@ mod tests {
             assert_eq!(error_at(point), Some(expected));
         }
         assert_eq!(error_at("after-log-write"), None);
+    }
+
+    #[test]
+    fn wrong_trigger_is_rejected_with_its_remedy() {
+        let kill = "at_ms = 0, for_ms = 1, fault = { kind = 'kill', target = 'event peer' }";
+        let error_with = |rest| {
+            error_of(&format!(
+                "phases.faults_ms = 9\nplan = [{{ {kill}{rest} }}]"
+            ))
+        };
+        assert_eq!(error_with(", trigger = { event = 'sync', nth = 2 }"), None);
+        for (rest, expected) in [
+            ("", "`event peer` needs a `trigger`"),
+            (
+                ", trigger = { event = 'vote' }",
+                "try `sent Vote`, `received Vote`",
+            ),
+            (", trigger = { nth = 2 }", "`event` is missing"),
+            (
+                ", trigger = { event = 'sync', nth = 0 }",
+                "trigger.nth`: must be 1 to",
+            ),
+            (
+                ", trigger = { event = 'sync', server = 4 }",
+                "there is no server 4",
+            ),
+            (
+                ", trigger = { event = 'sync', delay_us = 9000 }",
+                "must end before 9 ms",
+            ),
+        ] {
+            let error = error_with(rest).unwrap();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ mod sample;
 mod types;
 mod world;
 
-pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX};
+pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX, similar_names};
 pub use file::{ScenarioError, ScenarioFile};
 pub use print::{binary_name, cargo_command, permille, quoted, replay_line};
 pub use sample::WALL_OFFSET_MS_MAX;

@@ -62,11 +62,16 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             self.phases.recovery_ms
         )?;
         let mut kinds = BTreeMap::new();
-        for planned in &self.plan {
+        let timed = Vec::from_iter(self.plan.iter().filter(|it| it.trigger.is_none()));
+        for planned in &timed {
             *kinds.entry(planned.fault.kind().to_string()).or_default() += 1;
         }
-        let faults = counted(self.plan.len() as u64, "fault");
-        write!(f, "plan       {faults}: {}", counts(&kinds))
+        let faults = counted(timed.len() as u64, "fault");
+        write!(f, "plan       {faults}: {}", counts(&kinds))?;
+        match self.plan.len() - timed.len() {
+            0 => Ok(()),
+            triggered => write!(f, "; and {}", counted(triggered as u64, "trigger")),
+        }
     }
 }
 

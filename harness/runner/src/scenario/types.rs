@@ -1,7 +1,7 @@
 //! The parts of a scenario.
 
 use crate::plan::PlannedFault;
-use gamekeeper_reports::rundir::{Cluster, Phases};
+use gamekeeper_reports::rundir::{Cluster, Phases, TriggerOutcome};
 use serde::{Deserialize, Serialize};
 
 pub const INTENSITY_NORMAL: u32 = 1000;
@@ -29,10 +29,18 @@ pub struct Scenario<S> {
 }
 
 impl<S> Scenario<S> {
+    /// Removes the faults whose triggers have not fired, according to a run of this scenario.
+    pub(crate) fn drop_unfired(&mut self, triggers: &[TriggerOutcome]) {
+        for trigger in triggers.iter().rev().filter(|it| it.fired_ns.is_none()) {
+            self.plan.remove(trigger.fault);
+        }
+    }
+
     /// Sets the length of the fault phase, and truncates the plan to it.
     pub(crate) fn end_faults_at(&mut self, end_ms: u64) {
         self.phases.faults_ms = end_ms;
-        self.plan.retain(|planned| planned.at_ms < end_ms);
+        self.plan
+            .retain(|planned| planned.at_ms + planned.delay_ms() < end_ms);
         for planned in &mut self.plan {
             planned.for_ms = planned.for_ms.min(end_ms - planned.at_ms);
         }

@@ -8,7 +8,7 @@ mod full_disk;
 mod incident;
 
 use super::commands::{Commands, Signal};
-use super::crash_points::Trigger;
+use super::crash_points::ProcessSignals;
 use super::divergence::DivergencePhase;
 use super::file_faults::FileFaults;
 use super::hosts::{ClientMain, ClientResults, WorldBuilder};
@@ -17,8 +17,8 @@ use super::stream::Stream;
 use crate::model::observation::{Fact, Tick};
 use crate::model::retention::find_unpurged;
 use crate::scenario::{
-    self, AimedFaults, Delays, Divergence, Feature, RecoveryStage, Scenario, TIMEOUT_TICKS_MAX,
-    election_ms_max, session_margin_ms,
+    self, Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max,
+    session_margin_ms,
 };
 use crate::setup::config;
 use crate::setup::exemption::Exemption;
@@ -66,8 +66,6 @@ pub(super) struct Conductor {
     clients: Vec<HostId>,
     /// False once the operator has abandoned the ensemble, or a storage incident has begun.
     is_ticking: bool,
-    /// The aimed faults whose moment has not come yet.
-    aimed: Vec<AimedFaults>,
     /// The servers whose reads a storage incident has made fail.
     had_read_errors: BTreeSet<ServerId>,
     /// When the conductor's latest wait began. If the wait times out, this is the start of the
@@ -92,10 +90,10 @@ impl Conductor {
             recorder,
             ..
         } = builder.clone();
-        let triggers: Vec<Trigger> = (0..scenario.cluster.servers())
-            .map(|_| Trigger::default())
+        let signals: Vec<ProcessSignals> = (0..scenario.cluster.servers())
+            .map(|_| ProcessSignals::default())
             .collect();
-        let servers = builder.servers(&triggers);
+        let servers = builder.servers(&signals);
         let stop = Stop::new();
         let client_results = Arc::default();
         let clients = builder.clients(client_main, &stop, &client_results);
@@ -110,13 +108,12 @@ impl Conductor {
         let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let params = scenario::params(&scenario);
         Conductor {
-            aimed: scenario.settings.aimed.clone(),
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
             divergence: DivergencePhase::new(builder.clone(), &servers),
             nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
-                FileFaults::new(stream.clone(), triggers),
+                FileFaults::new(stream.clone(), signals),
                 servers.clone(),
                 clients.clone(),
                 drifts,
@@ -151,10 +148,6 @@ impl Conductor {
         }
         let faults_end_ns = (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
         self.run_until(faults_end_ns).await;
-        for planned in self.aimed.drain(..).flat_map(|it| it.plan) {
-            self.nemesis
-                .skip(planned.fault.kind(), "its server did not reach the stage");
-        }
         if self.stream.is_violated() || !self.run_incident().await {
             return;
         }
@@ -362,30 +355,6 @@ impl Conductor {
         }
     }
 
-    /// Schedules the faults that are aimed at this role of a server.
-    fn release_aimed(&mut self, now_ns: u64, server: ServerId, role: Role) {
-        let stage = match role {
-            Role::Looking => RecoveryStage::Looking,
-            Role::Electing { .. } => RecoveryStage::Synchronising,
-            Role::Leading { .. } | Role::Following { .. } | Role::Observing { .. } => {
-                RecoveryStage::Serving
-            }
-            Role::Recovering | Role::Halted => return,
-        };
-        let phases = self.scenario.phases;
-        let Some(elapsed_ms) = (now_ns / NS_PER_MS).checked_sub(phases.warmup_ms) else {
-            return;
-        };
-        let is_due = |it: &mut AimedFaults| {
-            it.server == server.0
-                && it.stage == stage
-                && (it.after_ms..phases.faults_ms).contains(&elapsed_ms)
-        };
-        for aimed in self.aimed.extract_if(.., is_due) {
-            self.nemesis.schedule_plan(&aimed.plan, now_ns);
-        }
-    }
-
     fn end_ticks(&mut self, exemption: Exemption) {
         self.is_ticking = false;
         self.stream.report(Fact::LivenessEnded(exemption));
@@ -408,7 +377,6 @@ impl Conductor {
         for signal in self.commands.take_signals() {
             match signal {
                 Signal::Role(server, role) => {
-                    self.release_aimed(now_ns, server, role);
                     let leading = match role {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
@@ -425,14 +393,7 @@ impl Conductor {
                         self.stream.report(Fact::DiskRepaired(server));
                     }
                 }
-                Signal::Configured { server, is_joint } => {
-                    let controls = &mut Controls {
-                        nemesis: &mut self.nemesis,
-                        injector: &mut self.injector,
-                    };
-                    self.operator
-                        .observe_configuration(server, is_joint, controls);
-                }
+                Signal::Triggered(fired) => self.nemesis.schedule_fired(*fired),
                 Signal::Recovered(server) => self.nemesis.observe_recovery(server.0),
                 Signal::Halted(server) => {
                     self.stream.report_of(server, Fact::Exited);

@@ -82,7 +82,6 @@ impl Operator {
 impl Situation<'_> {
     fn expand(&mut self, action: Action) -> Steps {
         match action {
-            Action::Wait {} => Ok(Vec::new()),
             Action::Move { target } => Ok(self.move_one(self.member(target))),
             Action::MoveAll {} => Ok(self.move_all()),
             _ if !self.model.voters().has_desired_membership() => {

@@ -73,7 +73,7 @@ impl RestoredCopy {
             server,
             name: format!("copy{serial}.{server}"),
             ip: IpAddr::from([11, high, low, server.0 as u8]),
-            trigger: Default::default(),
+            signals: Default::default(),
             image: disk.map(|host| world.disk(host).image()),
         });
         let hosts: Vec<HostId> = machines.map(|machine| builder.server(machine)).collect();

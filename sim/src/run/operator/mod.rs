@@ -15,7 +15,7 @@ use super::hosts::WorldBuilder;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
-use crate::scenario::{Action, Aim, PlannedAction, election_ms_max};
+use crate::scenario::{Action, PlannedAction, election_ms_max};
 use crate::setup::deployment::{Deployment, Line, Replacement, ServerFile};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use crate::setup::reconfig::Change;
@@ -25,7 +25,7 @@ use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
-use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_runner::plan::{Fault, KillMode, PlannedFault, Target};
 use gamekeeper_workload::Recorder;
 use gamekeeper_world::HostId;
 use std::collections::VecDeque;
@@ -130,7 +130,6 @@ pub struct Operator {
     steps: VecDeque<Step>,
     /// The time at which the current step began or the last action ended.
     since_ns: u64,
-    aim: Option<Aim>,
     /// The actions that have begun since [`Operator::take_begun`].
     begun: Vec<Action>,
     are_faults_over: bool,
@@ -150,7 +149,6 @@ impl Operator {
             recorder,
             steps: VecDeque::new(),
             since_ns: 0,
-            aim: None,
             begun: Vec::new(),
             are_faults_over: false,
             client: None,
@@ -198,7 +196,6 @@ impl Operator {
     /// Drops the actions that have not begun, and injects no more faults.
     pub fn end_plan(&mut self) {
         self.plan.clear();
-        self.aim = None;
         self.are_faults_over = true;
         // A rollout ends with its current server, because the time for recovery covers only one.
         let is_probe = |step: &Step| matches!(step, Step::AwaitProbe(_));
@@ -232,33 +229,6 @@ impl Operator {
             } else if !self.begin_action(controls) {
                 return;
             }
-        }
-    }
-
-    /// Handles a configuration entry that `server` has created: injects the pending [`Aim`] if it
-    /// is meant for this kind of entry.
-    pub fn observe_configuration(
-        &mut self,
-        server: ServerId,
-        is_joint: bool,
-        controls: &mut Controls<'_>,
-    ) {
-        let Some(aim) = self.aim.take_if(|aim| aim.joint == is_joint) else {
-            return;
-        };
-        let target = Target::Server(server.0);
-        let isolate = Fault::Isolate {
-            target,
-            direction: Direction::Both,
-        };
-        self.inject(isolate, aim.for_ms, controls);
-        if aim.crash {
-            // Delay the kill, so that the entry can reach the disk.
-            let now_ns = self.now_ns();
-            let mode = KillMode::Crash;
-            let kill = Fault::Kill { target, mode };
-            let kill = PlannedFault::new(now_ns / NS_PER_MS, aim.for_ms, kill);
-            (controls.nemesis).schedule_fault(now_ns + 20 * NS_PER_MS, kill);
         }
     }
 
@@ -316,7 +286,6 @@ impl Operator {
                 self.log(HostId::CONDUCTOR, format_args!("{:?}", planned.action));
                 self.steps = steps.into();
                 self.begun.push(planned.action);
-                self.aim = planned.aim.or(self.aim);
             }
             Err(actions::Obstacle::Temporary(_))
                 if now_ns < self.due_ns(&planned) + POSTPONE_MS_MAX * NS_PER_MS =>

@@ -1,0 +1,157 @@
+//! Recognises the events of the servers that can trigger a fault, and passes them to the triggers.
+
+use super::commands::{Commands, Signal};
+use crate::model::cluster::ClusterModel;
+use crate::model::disk::file_of;
+use crate::model::source::EventSource;
+use crate::scenario::{Change, EventKind, FileKind, MessageKind, Scenario};
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{DiskOp, Event, LinkId, ServerId};
+use gamekeeper_core::server::{Input, Output};
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::Outcome;
+use gamekeeper_runner::nemesis::{Occurrence, Triggers};
+use gamekeeper_runner::plan::DiskOperation;
+use gamekeeper_world::lock;
+use std::sync::{Arc, Mutex};
+
+/// The triggers of a deployment. Clones share them. The default has none, and counts nothing.
+#[derive(Clone, Default)]
+pub struct TriggerEvents(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    /// Sorted, and in the order of the names that `triggers` knows.
+    kinds: Vec<EventKind>,
+    triggers: Mutex<Triggers>,
+    commands: Commands,
+}
+
+impl TriggerEvents {
+    /// Arms the scenario's triggers. Their faults reach the conductor through `commands`.
+    pub fn new(scenario: &Scenario, commands: Commands) -> TriggerEvents {
+        let faults_start_ns = scenario.phases.warmup_ms * NS_PER_MS;
+        let triggers = Triggers::new(scenario, EventKind::names(), faults_start_ns);
+        TriggerEvents(Arc::new(Shared {
+            kinds: EventKind::all(),
+            triggers: Mutex::new(triggers),
+            commands,
+        }))
+    }
+
+    pub fn observe_input(&self, by: EventSource, input: &Input, model: &ClusterModel) {
+        if let Input::LinkMessage { link, message } = input
+            && let Some(kind) = MessageKind::of(message)
+        {
+            self.observe(by, EventKind::Received(kind), other_end(by, *link, model));
+        }
+    }
+
+    /// Observes an output that is being executed, other than an event.
+    pub fn observe_output(&self, by: EventSource, output: &Output, model: &ClusterModel) {
+        if let Output::LinkSend { link, message } = output
+            && let Some(kind) = MessageKind::of(message)
+        {
+            self.observe(by, EventKind::Sent(kind), other_end(by, *link, model));
+        } else if let Output::Disk(request) = output {
+            let file = FileKind::of(file_of(&request.op));
+            let kind = EventKind::Disk(operation_of(&request.op), file);
+            self.observe(by, kind, chosen_leader(by, model));
+        }
+    }
+
+    /// Observes an event that the model has seen. `is_new_configuration` is true if it announces
+    /// a configuration entry that no server had before.
+    pub fn observe_event(
+        &self,
+        by: EventSource,
+        event: &Event,
+        is_new_configuration: bool,
+        model: &ClusterModel,
+    ) {
+        if let Some(kind) = kind_of(event, is_new_configuration) {
+            self.observe(by, kind, chosen_leader(by, model));
+        }
+    }
+
+    pub fn add_to(&self, outcome: &mut Outcome) {
+        lock(&self.0.triggers).add_to(outcome);
+    }
+
+    fn observe(&self, by: EventSource, kind: EventKind, peer: Option<ServerId>) {
+        // An operation on a file that a repair has set aside is of no kind.
+        let Ok(kind) = self.0.kinds.binary_search(&kind) else {
+            return;
+        };
+        let occurrence = Occurrence {
+            at_ns: by.at_ns,
+            kind,
+            server: by.server.0,
+            peer: peer.map(|id| id.0),
+        };
+        for fired in lock(&self.0.triggers).observe(occurrence) {
+            self.0.commands.signal(Signal::Triggered(Box::new(fired)));
+        }
+    }
+}
+
+fn other_end(by: EventSource, link: LinkId, model: &ClusterModel) -> Option<ServerId> {
+    model.server(by.server).process.links.recent_peer(link)
+}
+
+/// The leader of a learner, even if that leader is not established yet.
+fn chosen_leader(by: EventSource, model: &ClusterModel) -> Option<ServerId> {
+    match model.server(by.server).role()? {
+        Role::Electing { leader }
+        | Role::Following { leader, .. }
+        | Role::Observing { leader, .. } => (leader != by.server).then_some(leader),
+        Role::Recovering | Role::Looking | Role::Leading { .. } | Role::Halted => None,
+    }
+}
+
+fn operation_of(op: &DiskOp) -> DiskOperation {
+    match op {
+        DiskOp::Create { .. } => DiskOperation::Create,
+        DiskOp::Write { .. } => DiskOperation::Write,
+        DiskOp::Sync { .. } => DiskOperation::Sync,
+        DiskOp::Truncate { .. } => DiskOperation::Truncate,
+        DiskOp::Rename { .. } => DiskOperation::Rename,
+        DiskOp::Delete { .. } => DiskOperation::Delete,
+        DiskOp::Read { .. } => DiskOperation::Read,
+        DiskOp::SyncDir => DiskOperation::SyncDirectory,
+        DiskOp::List => DiskOperation::List,
+        DiskOp::Space => DiskOperation::Space,
+    }
+}
+
+fn kind_of(event: &Event, is_new_configuration: bool) -> Option<EventKind> {
+    let change = match event {
+        Event::Probe(probe) => return Some(EventKind::Probe(*probe)),
+        Event::Recovered { .. } => Change::Recovered,
+        Event::Role(Role::Looking) => Change::Looking,
+        Event::Role(Role::Electing { .. }) => Change::Synchronising,
+        Event::Role(Role::Leading { .. } | Role::Following { .. } | Role::Observing { .. }) => {
+            Change::Serving
+        }
+        Event::EpochAccepted(_) => Change::EpochAccepted,
+        Event::EpochCurrent(_) => Change::EpochCurrent,
+        Event::Configuration(_) if !is_new_configuration => Change::ConfigurationAdopted,
+        Event::Configuration(last) if last.is_joint() => Change::JointConfigurationCreated,
+        Event::Configuration(_) => Change::ConfigurationCreated,
+        Event::RewriteFile { .. } => Change::FileRewrite,
+        Event::Truncated { .. } => Change::Truncated,
+        Event::SnapshotInstalled { .. } => Change::SnapshotInstalled,
+        Event::SnapshotTaken { .. } => Change::SnapshotTaken,
+        Event::SessionExpiring(_) => Change::SessionExpiring,
+        // Each of these coincides with a message or a disk operation, or ends the process.
+        Event::Role(Role::Recovering | Role::Halted)
+        | Event::Halted { .. }
+        | Event::Established { .. }
+        | Event::Proposed { .. }
+        | Event::Acked { .. }
+        | Event::Delivered { .. }
+        | Event::Applied { .. }
+        | Event::Notice(_) => return None,
+    };
+    Some(EventKind::Change(change))
+}

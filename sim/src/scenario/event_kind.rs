@@ -1,0 +1,171 @@
+//! The kinds of event at which a fault can begin.
+//!
+//! The kinds are derived from the lists of probes, messages, disk operations and files, so that a new
+//! probe or message can trigger faults without a change here.
+
+use super::targets::{LOG_PREFIX, SNAPSHOT_PREFIX};
+use gamekeeper_core::base::Probe;
+use gamekeeper_runner::plan::DiskOperation;
+use std::fmt;
+use strum::VariantArray;
+
+/// Something that happens at a server. It is displayed as the `event` of a trigger.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum EventKind {
+    Change(Change),
+    Probe(Probe),
+    Sent(MessageKind),
+    Received(MessageKind),
+    /// A disk operation has been submitted. An operation on the whole directory has no file.
+    Disk(DiskOperation, Option<FileKind>),
+}
+
+/// A change of state that a server reports.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Change {
+    /// The server has read its directory.
+    Recovered,
+    /// The server has no leader.
+    Looking,
+    /// The server has chosen a leader, or has been elected.
+    Synchronising,
+    /// The server leads, follows or observes.
+    Serving,
+    EpochAccepted,
+    EpochCurrent,
+    /// The server has created a configuration entry, which no other server has yet.
+    ConfigurationCreated,
+    JointConfigurationCreated,
+    /// The last configuration in the server's log is now one that was created earlier.
+    ConfigurationAdopted,
+    /// The server is about to rewrite its configuration files.
+    FileRewrite,
+    Truncated,
+    SnapshotInstalled,
+    SnapshotTaken,
+    SessionExpiring,
+}
+
+/// The type of a message, which is its first byte on the wire.
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Debug,
+    strum::Display,
+    strum::FromRepr,
+    VariantArray,
+)]
+#[repr(u8)]
+pub enum MessageKind {
+    Status = 1,
+    LearnerInfo,
+    LeaderInfo,
+    AckEpoch,
+    Diff,
+    Trunc,
+    SnapBegin,
+    SnapChunk,
+    SnapAck,
+    SnapEnd,
+    Propose,
+    NewLeader,
+    AckNewLeader,
+    UpToDate,
+    Ack,
+    Commit,
+    Ping,
+    Pong,
+    App,
+    Duplicate,
+    DiskLow,
+    Successor,
+}
+
+impl MessageKind {
+    pub fn of(message: &[u8]) -> Option<MessageKind> {
+        MessageKind::from_repr(*message.first()?)
+    }
+}
+
+/// A kind of file in a server's directory, finished or not.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum FileKind {
+    Log,
+    Snapshot,
+    Epoch,
+    Mark,
+}
+
+impl FileKind {
+    pub fn of(name: &str) -> Option<FileKind> {
+        let mut kinds = FileKind::VARIANTS.iter().copied();
+        kinds.find(|kind| name.starts_with(kind.prefix()))
+    }
+
+    /// The beginning of the names of such files.
+    pub fn prefix(self) -> &'static str {
+        match self {
+            FileKind::Log => LOG_PREFIX,
+            FileKind::Snapshot => SNAPSHOT_PREFIX,
+            FileKind::Epoch => "epoch.",
+            FileKind::Mark => "mark",
+        }
+    }
+}
+
+impl EventKind {
+    /// Returns all kinds, sorted.
+    pub fn all() -> Vec<EventKind> {
+        let messages = MessageKind::VARIANTS.iter().copied();
+        let mut all = Vec::from_iter(Change::VARIANTS.iter().copied().map(EventKind::Change));
+        all.extend(Probe::ALL.iter().copied().map(EventKind::Probe));
+        all.extend(messages.clone().map(EventKind::Sent));
+        all.extend(messages.map(EventKind::Received));
+        for &operation in DiskOperation::VARIANTS {
+            if operation.has_file() {
+                let files = FileKind::VARIANTS.iter();
+                all.extend(files.map(|file| EventKind::Disk(operation, Some(*file))));
+            } else {
+                all.push(EventKind::Disk(operation, None));
+            }
+        }
+        all
+    }
+
+    /// Returns the names of [`EventKind::all`].
+    pub fn names() -> Vec<String> {
+        EventKind::all().iter().map(EventKind::to_string).collect()
+    }
+}
+
+impl fmt::Display for EventKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            EventKind::Change(change) => write!(f, "{change}"),
+            EventKind::Probe(probe) => write!(f, "{probe}"),
+            EventKind::Sent(message) => write!(f, "sent {message}"),
+            EventKind::Received(message) => write!(f, "received {message}"),
+            EventKind::Disk(operation, Some(file)) => write!(f, "{operation} {file}"),
+            EventKind::Disk(operation, None) => write!(f, "{operation}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn kinds_are_sorted_and_have_distinct_names() {
+        assert!(EventKind::all().is_sorted());
+        let names = EventKind::names();
+        assert_eq!(BTreeSet::from_iter(&names).len(), names.len());
+    }
+}

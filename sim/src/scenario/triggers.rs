@@ -1,0 +1,177 @@
+//! Generates the faults that begin at an event.
+//!
+//! Bugs live in phases that last milliseconds, which a fault at a random time nearly always misses.
+//! Every kind of event therefore gets the same number of triggers, however often it occurs.
+
+use super::conditions::Delays;
+use super::event_kind::{Change, EventKind};
+use super::feature::Feature;
+use super::operator::{Action, PlannedAction};
+use super::types::{STORM_MS, Scenario};
+use gamekeeper_runner::plan::{
+    Direction, DiskOperation, Fault, KillMode, Party, PlannedFault, Target, Trigger,
+};
+use gamekeeper_runner::scenario::INTENSITY_NORMAL;
+use gamekeeper_world::random::{RandomStream, fork};
+
+/// The probability that a kind of event gets a trigger for its first occurrence, in thousandths. A
+/// storm has one of these. More would keep the ensemble down, so that fewer events occur.
+const FIRST_OCCURRENCE_PERMILLE: [u64; 3] = [200, 400, 800];
+/// The last occurrence that gets a trigger. The probability for the n-th falls with n².
+const NTH_MAX: u64 = 8;
+/// Share of the faults that hit the peer instead of the server of the event.
+const PEER_PERMILLE: u64 = 250;
+/// Share of the faults that follow their event after a delay, and the range of that delay.
+const DELAYED_PERMILLE: u64 = 400;
+const DELAY_US: (u64, u64) = (10, 5_000);
+/// Share of the operator's reconfigurations that are interrupted.
+const INTERRUPTED_PERMILLE: u64 = 500;
+/// The time in which a configuration entry usually reaches the disk.
+const LOGGED_US: u64 = 20_000;
+
+/// Generates the triggered faults of a storm. `usual_ms` is the length of its fault phase, scaled to
+/// the usual tick.
+pub(super) fn generate(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> {
+    let settings = &scenario.settings;
+    let mut plan = interrupt_reconfigurations(scenario, &settings.operator.plan);
+    // A trigger could fire during the calm.
+    if settings.has(Feature::Calm) {
+        return plan;
+    }
+    let mut rng = fork(scenario.seed, "triggers");
+    let mut permille = rng.pick(&FIRST_OCCURRENCE_PERMILLE);
+    permille = permille * u64::from(scenario.intensity_permille) / u64::from(INTENSITY_NORMAL);
+    permille = permille * usual_ms.min(STORM_MS) / STORM_MS;
+    if settings.has_long_fault() {
+        permille /= 4;
+    }
+    let mut generator = Generator {
+        weights: std::array::from_fn(|_| rng.pick(&[1, 1, 4])),
+        timeout_ms: Delays::of(scenario).leader_timeout_ms,
+        faults_ms: scenario.phases.faults_ms,
+        rng,
+    };
+    for kind in EventKind::all() {
+        // A stream for each kind, so that a new probe changes only the runs that reach it.
+        generator.rng = fork(scenario.seed, &format!("trigger {kind}"));
+        for nth in 1..=NTH_MAX {
+            if generator.rng.below(1000 * nth * nth) < permille {
+                plan.push(generator.planned(kind, nth));
+            }
+        }
+    }
+    plan
+}
+
+/// Isolates the leader in the middle of some of the operator's reconfigurations, before its peers
+/// receive the entry. Like a feature, this creates a rare situation: an uncommitted configuration.
+pub(super) fn interrupt_reconfigurations(
+    scenario: &Scenario,
+    actions: &[PlannedAction],
+) -> Vec<PlannedFault> {
+    let rng = &mut fork(scenario.seed, "interrupted reconfigurations");
+    let reconfigurations = actions.iter().filter(|it| it.action.reconfigures());
+    let mut moments = Vec::from_iter(reconfigurations.map(|planned| {
+        // A new feature level changes no voter, so it needs no joint configuration.
+        let may_be_joint = !matches!(planned.action, Action::RaiseLevel { .. });
+        (planned.at_ms, may_be_joint)
+    }));
+    // Without a warm-up, the first configuration is created during the faults.
+    if scenario.phases.warmup_ms == 1 {
+        moments.push((0, false));
+    }
+    let target = Target::Event(Party::Server);
+    let mut plan = Vec::new();
+    for (at_ms, may_be_joint) in moments {
+        if scenario.intensity_permille == 0 || !rng.chance(INTERRUPTED_PERMILLE) {
+            continue;
+        }
+        let trigger = Trigger::on(if may_be_joint && rng.chance(350) {
+            Change::JointConfigurationCreated
+        } else {
+            Change::ConfigurationCreated
+        });
+        let for_ms = rng.log_range(500, 8_000);
+        let direction = Direction::Both;
+        let isolate = Fault::Isolate { target, direction };
+        plan.push(PlannedFault::new(at_ms, for_ms, isolate).with_trigger(trigger.clone()));
+        if rng.chance(300) {
+            let mode = KillMode::Crash;
+            let later = Trigger {
+                delay_us: LOGGED_US,
+                ..trigger
+            };
+            let kill = PlannedFault::new(at_ms, for_ms, Fault::Kill { target, mode });
+            plan.push(kill.with_trigger(later));
+        }
+    }
+    plan
+}
+
+struct Generator {
+    rng: RandomStream,
+    /// The weights of the faults in [`Generator::fault`]. As in swarm testing, each storm has others.
+    weights: [u64; 8],
+    /// The time after which a follower suspects its leader.
+    timeout_ms: u64,
+    faults_ms: u64,
+}
+
+impl Generator {
+    fn planned(&mut self, kind: EventKind, nth: u64) -> PlannedFault {
+        // Early times are more likely, because a rare event may occur only once. If all triggers were
+        // armed at the start, those of the common events would fire together.
+        let at_ms = (self.rng.below(self.faults_ms)).min(self.rng.below(self.faults_ms));
+        let fault = self.fault(kind);
+        let for_ms = match fault {
+            Fault::BreakConnections { .. } | Fault::HalfOpen { .. } => 0,
+            _ if self.rng.chance(500) => self.rng.log_range(1, self.timeout_ms),
+            _ => self.rng.range(self.timeout_ms, 3 * self.timeout_ms),
+        };
+        let mut trigger = Trigger::on(kind);
+        trigger.nth = nth;
+        if self.rng.chance(DELAYED_PERMILLE) {
+            trigger.delay_us = self.rng.log_range(DELAY_US.0, DELAY_US.1);
+        }
+        PlannedFault::new(at_ms, for_ms, fault).with_trigger(trigger)
+    }
+
+    fn fault(&mut self, kind: EventKind) -> Fault {
+        let server = Target::Event(Party::Server);
+        let peer = Target::Event(Party::Peer);
+        let (target, other) = if self.rng.chance(PEER_PERMILLE) {
+            (peer, server)
+        } else {
+            (server, peer)
+        };
+        let kill = |mode| Fault::Kill { target, mode };
+        let direction = Direction::Both;
+        let faults = [
+            kill(KillMode::Crash),
+            kill(KillMode::PowerLoss),
+            Fault::BreakConnections { target },
+            Fault::HalfOpen { target, other },
+            Fault::Isolate { target, direction },
+            Fault::Pause { target },
+            self.io_error(kind, target),
+            Fault::DiskFull { target },
+        ];
+        faults[self.rng.weighted(&self.weights)].clone()
+    }
+
+    /// Generates an error for the disk operation that is the event, or else for one that may follow.
+    fn io_error(&mut self, kind: EventKind, target: Target) -> Fault {
+        let any = self.rng.pick(&[DiskOperation::Write, DiskOperation::Sync]);
+        let (operation, file) = match kind {
+            EventKind::Disk(operation, file) => (operation, file),
+            _ => (any, None),
+        };
+        Fault::IoError {
+            target,
+            operation,
+            file: file.map_or("", |it| it.prefix()).into(),
+            after: 0,
+            restart: None,
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Tests of faults that begin at an event.
+
+use gamekeeper_reports::rundir::TraceEvent;
+use gamekeeper_runner::plan::Target;
+use gamekeeper_runner::{Keep, System};
+use gamekeeper_sim::Gamekeeper;
+use gamekeeper_sim::scenario::{EventKind, INTENSITY_NORMAL, Scenario, ScenarioFile};
+use std::collections::BTreeMap;
+
+const RESTART: &str =
+    r#"{ at_ms = 0, for_ms = 500, fault = { kind = "kill", target = "follower 1" } }"#;
+
+/// A short run in which a follower restarts, with these further faults.
+fn restart_with(faults: &str) -> Scenario {
+    let text = format!(
+        "profile = []
+         cluster = {{ voters = 3, observers = 0 }}
+         phases = {{ warmup_ms = 3000, faults_ms = 5000 }}
+         timing = {{ tick_ms = 200, recovery_ms_max = 0 }}
+         workloads = [{{ kind = 'register', clients = 1 }}]
+         plan = [{RESTART}, {faults}]"
+    );
+    let file = ScenarioFile::parse(&text).unwrap();
+    file.resolve(&Gamekeeper::default(), Some(1), None).unwrap()
+}
+
+#[test]
+fn fault_hits_the_peer_at_the_moment_of_its_event_and_the_trace_names_the_event() {
+    let scenario = restart_with(
+        r#"{ at_ms = 0, trigger = { event = "received NewLeader" }, for_ms = 100, fault = { kind = "pause", target = "event peer" } }"#,
+    );
+    let run = Gamekeeper::default().run(&scenario, Keep::Everything);
+    assert_eq!(run.outcome.verdict.name(), "valid");
+    assert_eq!(run.outcome.event_counts["received NewLeader"].disturbed, 1);
+    let line = |text: &str| -> TraceEvent {
+        let mut lines = run.trace.lines();
+        lines.find(|it| it.contains(text)).unwrap().parse().unwrap()
+    };
+    let restarted = line("  kill  ").server().unwrap();
+    let pause = line("  pause  ");
+    let cause = line(&format!(
+        "triggered by `received NewLeader` at server {restarted}"
+    ));
+    assert_ne!(pause.server(), Some(restarted));
+    assert_eq!((cause.time, cause.host), (pause.time, pause.host));
+    // Each poll of a task takes some virtual nanoseconds.
+    let fired_ns = run.outcome.triggers[0].fired_ns.unwrap();
+    assert!((fired_ns..fired_ns + 10_000).contains(&pause.time));
+}
+
+#[test]
+fn trigger_that_never_fires_is_reported_and_does_not_change_the_run() {
+    let waiting = restart_with(
+        r#"{ at_ms = 7, trigger = { event = "sent Successor" }, fault = { kind = "kill", target = "event server" } }"#,
+    );
+    let [with, without] = [waiting, restart_with("")]
+        .map(|scenario| Gamekeeper::default().run(&scenario, Keep::Outcome).outcome);
+    assert_eq!(with.fingerprint, without.fingerprint);
+    assert!(with.print("").contains("never fired: `sent Successor`"));
+}
+
+#[test]
+fn storms_give_every_kind_of_event_a_similar_number_of_triggers() {
+    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+    let mut peers = 0;
+    for seed in 0..1000 {
+        for planned in Gamekeeper::default().generate(seed, INTENSITY_NORMAL).plan {
+            peers +=
+                u64::from(planned.fault.targets() == ["event peer".parse::<Target>().unwrap()]);
+            if let Some(trigger) = planned.trigger {
+                *counts.entry(trigger.event).or_default() += 1;
+            }
+        }
+    }
+    assert!(peers > 0);
+    // Episodes and reconfigurations add triggers for some changes of state.
+    let mut kinds = EventKind::all();
+    kinds.retain(|kind| !matches!(kind, EventKind::Change(_)));
+    let counts = Vec::from_iter(kinds.iter().map(|kind| counts[&kind.to_string()]));
+    let fewest = counts.iter().min().unwrap();
+    let most = counts.iter().max().unwrap();
+    assert!(*most < 2 * fewest, "from {fewest} to {most}");
+}
