@@ -36,6 +36,10 @@ pub struct Limits {
     /// The replication window: total size of unacknowledged entries at which the leader stops
     /// sending to a learner, in bytes.
     pub window_bytes: usize,
+    /// If above 1, a chunk that is sent to a learner holds at most this fraction of the snapshot's
+    /// estimated size. The simulator raises it, so that even a small snapshot exceeds the window of
+    /// [`SNAPSHOT_CHUNKS_MAX`].
+    pub transfer_chunks: usize,
     /// Maximum size of the committed entries kept in memory for a learner that is slow or is
     /// receiving a snapshot, in bytes. Beyond it, and beyond what the history can
     /// [borrow](Limits::borrowed_backlog_bytes), the learner's synchronisation restarts.
@@ -95,6 +99,7 @@ impl Limits {
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: (eighth / 2).min(16 << 20),
+            transfer_chunks: 1,
             sync_backlog_bytes: (3 * eighth).min(SYNC_BACKLOG_BYTES_MAX),
             leader_lag_bytes: (budget_bytes / 4).min(128 << 20),
             watches: WatchLimits {

@@ -72,6 +72,8 @@ pub enum Probe {
     UnexpectedFromLearner,
     #[strum(to_string = "learner fell behind the in-memory log")]
     LearnerFellBehind,
+    #[strum(to_string = "snapshot transfer interrupted")]
+    SnapshotInterrupted,
     #[strum(to_string = "learner timed out")]
     LearnerTimedOut,
     #[strum(to_string = "leadership transfer began")]

@@ -253,6 +253,13 @@ mod tests {
     use crate::scenario::conditions::{Delays, meets_conditions};
 
     #[test]
+    fn many_seeds_have_long_snapshot_transfers() {
+        let sizes = (0..300).map(|seed| generate_settings(seed).settings.sizes);
+        let long = sizes.filter(|it| it.transfer_chunks > 1).count();
+        assert!((100..220).contains(&long), "{long} of 300");
+    }
+
+    #[test]
     fn a_third_of_storms_use_production_defaults_and_most_meet_the_stability_conditions() {
         let is_storm = |s: &Scenario| s.settings.kind == Kind::Storm;
         let all: Vec<Scenario> = (0..2000)

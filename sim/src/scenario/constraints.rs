@@ -5,6 +5,7 @@
 //! rejected.
 
 use super::conditions::meets_conditions;
+use super::feature::Feature;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, is_in_range};
 use super::types::{Kind, Scenario, Sizes, Timing, Workload};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
@@ -47,6 +48,13 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
     (near_us / 1000)
         .saturating_add(far_ms)
         .max(FOLLOWER_RESPONSE_MS_MIN)
+}
+
+/// True if a round trip between some servers takes longer than a follower may always need.
+fn has_slow_links(scenario: &Scenario) -> bool {
+    let near_ms = scenario.network.peers.usual_us() / 500;
+    let far_ms = scenario.network.links.iter().map(|it| it.round_trip_ms);
+    near_ms.max(far_ms.max().unwrap_or(0)) > FOLLOWER_RESPONSE_MS_MIN
 }
 
 /// The shortest session timeout with which clients can connect. Servers never grant less than a
@@ -157,6 +165,14 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         );
         raise("network.window_bytes", &mut network.window_bytes, 1 << 18);
         raise("sizes.budget_bytes", &mut sizes.budget_bytes, 32 << 20);
+    }
+    // Chunks keep their size if the file sets it, if round trips are slow, and if a transfer must
+    // end within a short epoch.
+    let keeps_chunks = is_set("sizes.snapshot_chunk_bytes")
+        || has_slow_links(scenario)
+        || scenario.settings.has(Feature::ShortEpochs);
+    if keeps_chunks && !is_set("sizes.transfer_chunks") {
+        scenario.settings.sizes.transfer_chunks = 1;
     }
     adjust_memory(scenario, is_set);
     let sizes = &mut scenario.settings.sizes;

@@ -77,6 +77,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("snapshot_every_txns", s.snapshot_every_txns, 1, most),
             ("snapshots_kept", s.snapshots_kept, 2, 100),
             ("snapshot_chunk_bytes", s.snapshot_chunk_bytes, 1, 1 << 20),
+            ("transfer_chunks", s.transfer_chunks, 1, 1 << 20),
             ("history_entries_max", s.history_entries_max, 1, 1 << 20),
             ("history_bytes_max", s.history_bytes_max, 1, most),
             ("drain_limit", s.drain_limit, 1, 1 << 20),

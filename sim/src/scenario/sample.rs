@@ -30,6 +30,8 @@ const LOGINS_PERMILLE: u64 = 200;
 const SLOW_CLIENT_PERMILLE: u64 = 100;
 /// Share of the seeds in which a disk stays full, of those that allow it.
 const FULL_DISK_PERMILLE: u64 = 250;
+/// Share of the seeds in which a snapshot transfer takes several round trips, of those that allow it.
+const LONG_TRANSFER_PERMILLE: u64 = 800;
 
 /// Minimum number of voters in a scenario without an operator plan.
 pub(crate) const VOTERS_MIN: u16 = 3;
@@ -205,6 +207,12 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         countable_nodes_max: rng.log_range(4, 16),
         countable_node_us: rng.log_range(100_000, 5_000_000),
         leader_lag_bytes_max: rng.log_range(4 << 10, 1 << 20),
+        // Five to ten windows. A small tree takes fewer, because its size is overestimated.
+        transfer_chunks: if rng.chance(LONG_TRANSFER_PERMILLE) {
+            rng.range(40, 80)
+        } else {
+            1
+        },
     };
     sizes.link_backlog_bytes_max += link_bytes_min(&sizes);
     sizes.client_backlog_bytes_max += client_bytes_min(&sizes);

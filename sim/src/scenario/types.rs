@@ -203,6 +203,9 @@ pub struct Sizes {
     pub snapshots_kept: u64,
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: u64,
+    /// If above 1, the leader shortens the chunks of a transfer to this fraction of the snapshot's
+    /// estimated size. Local snapshots are not affected.
+    pub transfer_chunks: u64,
     /// Committed transactions kept in memory for DIFF.
     pub history_entries_max: u64,
     /// Maximum total size of those transactions.

@@ -80,6 +80,7 @@ pub fn server_config(
                 step_work: narrow(sizes.step_work),
                 request_work: narrow(sizes.request_work_max),
                 window_bytes: narrow(sizes.learner_window_bytes),
+                transfer_chunks: narrow(sizes.transfer_chunks),
                 sync_backlog_bytes: narrow(sizes.sync_backlog_bytes_max),
                 leader_lag_bytes: narrow(sizes.leader_lag_bytes_max),
                 epoch_txns: narrow(sizes.epoch_txns_max),

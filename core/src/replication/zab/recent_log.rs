@@ -107,6 +107,10 @@ impl RecentLog {
         self.state_bytes = bytes;
     }
 
+    pub fn state_bytes(&self) -> usize {
+        self.state_bytes
+    }
+
     pub fn last(&self) -> Zxid {
         self.entries.back().map_or(self.floor, |entry| entry.zxid)
     }

@@ -172,7 +172,11 @@ impl Leader {
 
     /// Requests snapshot chunks until the window of unacknowledged chunks is full.
     pub fn transfer(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
-        let bytes_max = local.config.snapshot_chunk_bytes;
+        let mut bytes_max = local.config.snapshot_chunk_bytes;
+        let chunks = local.config.limits.transfer_chunks;
+        if chunks > 1 {
+            bytes_max = bytes_max.min(local.log.state_bytes() / chunks + 1);
+        }
         let Some(transfer) = self
             .learners
             .get_mut(&link)
