@@ -12,8 +12,8 @@ pub mod zab;
 use crate::base::disk::SnapshotSize;
 use crate::base::event::{DiskCondition, Notice, Payload, Role};
 use crate::base::{
-    DiskDone, Event, FeatureLevel, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output, Probe,
-    ServerId, Zxid, earlier,
+    DiskDone, Event, FeatureLevel, Incarnation, Inventory, LinkId, LinkKind, Mono, Now, Outbox,
+    Output, Owner, Probe, ServerId, Zxid, earlier,
 };
 use crate::committed_log::{Command, Entry, Lineage, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::members::Members;
@@ -129,6 +129,23 @@ impl Replication {
 
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        // `codec` has a fixed capacity.
+        #[rustfmt::skip]
+        let Replication {
+            store, zab, incoming, proposals, outputs, queue, config: _, recovered: _, emptied: _,
+            new_incarnation: _, codec: _, delivered_bytes: _, schedule: _, is_disk_low: _,
+            chunk_requested: _, diffs_sent: _, store_out: _,
+        } = self;
+        inventory.add_if("incoming", Owner::IncomingSnapshot, incoming.is_some());
+        inventory.add_unowned_if("proposals", !proposals.is_empty());
+        inventory.add_unowned_if("outputs", outputs.len() + queue.len() > 0);
+        store.add_to(inventory);
+        if let Some(zab) = zab {
+            zab.add_to(inventory);
+        }
     }
 
     pub fn role(&self) -> Role {

@@ -13,7 +13,7 @@
 use super::snapshot_body::{BodyWriter, DatabaseLoader};
 use crate::base::disk::SnapshotSize;
 use crate::base::work::{self, Meter};
-use crate::base::{SessionId, SessionOwner, Zxid};
+use crate::base::{Inventory, SessionId, SessionOwner, Zxid};
 use crate::committed_log::Lineage;
 use crate::members::Configuration;
 use crate::proto::{ErrorCode, OpCode, Response};
@@ -265,6 +265,20 @@ impl Database {
     pub fn snapshot_cancel(&mut self, id: SnapshotId) {
         self.snapshots.remove(&id);
         self.tree.snapshot_close(id);
+    }
+
+    /// Lists the open snapshots that have lost their reader.
+    pub(crate) fn add_to(
+        &self,
+        inventory: &mut Inventory,
+        has_reader: impl Fn(SnapshotId) -> bool,
+    ) {
+        #[rustfmt::skip]
+        let Database { tree, snapshots, sessions: _, lineage: _, snapshots_begun: _ } = self;
+        let is_left = snapshots.keys().any(|id| !has_reader(*id));
+        inventory.add_unowned_if("database.snapshots", is_left);
+        let is_left = tree.open_snapshots().any(|id| !has_reader(id));
+        inventory.add_unowned_if("tree.snapshots", is_left);
     }
 
     pub fn snapshots_open(&self) -> usize {

@@ -149,7 +149,7 @@ invariants! {
     MemoryCharged(Always, "a server's memory pool is charged for the bytes that the server holds, and for no others", "a buffer that is allocated before its charge, or a charge that is not released"),
     BoundedMemory(Always, "what a server holds for its clients fits its memory pool, except for one request and one response", "an allocation that does not ask the pool for room"),
     MemoryRejection(Always, "no client waits for memory, or is disconnected for it, while the pool has room", "a fixed share of the pool, or a waiting client that is forgotten"),
-    NothingLeft(Always, "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
+    NothingLeft(Always, "a server keeps no state for sessions, links and snapshot transfers that have ended", "a table entry that is not removed when its client leaves or its link ends"),
 
     // Liveness.
     QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline", "a message that was dropped, or a timer that was not set"),

@@ -68,12 +68,13 @@ pub struct StoreState {
     pub has_snapshot_space: bool,
 }
 
-/// A group of the tables that have entries for clients.
+/// A group of the tables that have entries for clients or for other servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tables {
     Connections,
     Leader,
     QueuedForLeader,
+    Replication,
 }
 
 impl Internals for Server {
@@ -136,6 +137,7 @@ impl Internals for Server {
             Tables::Connections => self.clients().inventory(),
             Tables::Leader => self.proposer().map(Proposer::inventory).unwrap_or_default(),
             Tables::QueuedForLeader => self.clients().queued_for_leader(),
+            Tables::Replication => self.replication_inventory(),
         }
     }
 

@@ -62,6 +62,11 @@ impl Links {
         Some(self.get(link).filter(|it| it.was_up)?.peer)
     }
 
+    /// True if a link has ended during this step.
+    pub fn has_closed_any(&self) -> bool {
+        !self.closed.is_empty()
+    }
+
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         match seen.fact {
             Fact::StepBegan(_) => {

@@ -13,6 +13,7 @@
 use super::leftovers::Leftovers;
 use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
+use crate::base::{Inventory, Owner};
 use std::collections::VecDeque;
 
 const SYNC_DIR: &str = "sync-dir";
@@ -157,6 +158,19 @@ impl Jobs {
         self.submit(id, &mut job, Ignored::Nothing, N, ops, out);
         self.jobs.push((id, job));
         id
+    }
+
+    pub fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let Jobs { tokens, jobs, leftovers, next_token: _, next_job: _ } = self;
+        inventory.add(
+            "jobs.tokens",
+            |it: InFlight| Owner::DiskOp(it.token),
+            tokens,
+        );
+        let is_idle = |id: JobId| tokens.iter().all(|it| it.job != id);
+        inventory.add_unowned_if("jobs", jobs.iter().any(|(id, _)| is_idle(*id)));
+        leftovers.add_to(inventory);
     }
 
     /// Tries again to remove the obsolete files whose removal has failed.

@@ -3,6 +3,7 @@
 
 use super::names::{self, FileKind};
 use crate::base::disk::{DiskDone, DiskError, DiskOp, DiskToken};
+use crate::base::{Inventory, Owner};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
@@ -39,6 +40,12 @@ impl Leftovers {
     /// be reused.
     pub fn take_failed(&mut self) -> Vec<DiskOp> {
         std::mem::take(&mut self.failed)
+    }
+
+    pub fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let Leftovers { in_flight, failed: _ } = self;
+        inventory.add("leftovers", Owner::DiskOp, in_flight.keys());
     }
 }
 

@@ -15,6 +15,7 @@ use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::space::{SpaceMonitor, Usage};
 use super::writer::LogWriter;
 use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut};
+use crate::base::Inventory;
 use crate::base::disk::{DiskDone, DiskLane, DiskSpace, SnapshotSize};
 use crate::base::ids::Zxid;
 use crate::base::time::{Mono, earlier};
@@ -326,6 +327,24 @@ impl Store {
     pub fn durable(&self) -> Zxid {
         self.running()
             .map_or(Zxid::ZERO, |running| running.log.durable())
+    }
+
+    /// False during recovery, which includes the wait for a repair, and after a failure.
+    pub(crate) fn is_running(&self) -> bool {
+        self.running().is_some()
+    }
+
+    pub(crate) fn add_to(&self, inventory: &mut Inventory) {
+        #[rustfmt::skip]
+        let Store { jobs, phase, config: _, full: _ } = self;
+        jobs.add_to(inventory);
+        if let StorePhase::Running(running) = phase {
+            #[rustfmt::skip]
+            let RunningStore {
+                snapshots, log: _, epochs: _, mark: _, space: _, corrupt: _,
+            } = &**running;
+            snapshots.add_to(inventory);
+        }
     }
 
     fn running(&self) -> Option<&RunningStore> {

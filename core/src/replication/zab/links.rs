@@ -17,7 +17,9 @@ use super::exclusion::Removals;
 use super::message::{LearnerInfo, Message};
 use super::status::Status;
 use super::{LinkKind, ZabConfig, ZabOutput};
-use crate::base::{Addresses, EnsembleId, LinkId, Mono, Output, ProcessId, ServerId};
+use crate::base::{
+    Addresses, EnsembleId, Inventory, LinkId, Mono, Output, Owner, ProcessId, ServerId,
+};
 use crate::members::join_host;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -164,6 +166,23 @@ impl Links {
     pub fn configure(&mut self, ensemble: Option<EnsembleId>, addresses: Addresses) {
         self.ensemble = ensemble;
         self.configured = addresses;
+    }
+
+    pub(super) fn add_to(&self, inventory: &mut Inventory) {
+        // `duplicates` and `unrecognised` must outlive the links. The former has a fixed capacity, and
+        // the entries of the latter expire.
+        #[rustfmt::skip]
+        let Links {
+            diallers, links, peers, excluded_by, me: _, process: _, wait_ms: _, verify_ms: _,
+            serial: _, ensemble: _, configured: _, checks_deployment: _, removals: _, excluded: _,
+            former: _, reported: _, duplicates: _, unrecognised: _, dial_at: _,
+        } = self;
+        inventory.add("links", Owner::Link, links.keys());
+        let dialled = diallers.values().filter_map(|it| it.link.as_ref());
+        inventory.add("diallers", Owner::Link, dialled.map(|(link, _)| link));
+        inventory.add("peers", Owner::Peer, peers.keys());
+        let excluding = excluded_by.iter().map(|status| &status.replica.server);
+        inventory.add("excluded_by", Owner::Peer, excluding);
     }
 
     // --- peer statuses ------------------------------------------------------------------------

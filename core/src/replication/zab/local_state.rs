@@ -15,8 +15,8 @@ use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
-    Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, Probe, ProcessId,
-    ReplicaId, ServerId, Zxid,
+    Addresses, EnsembleId, Epoch, FeatureLevel, Inventory, LinkId, Mono, Now, Output, Owner, Probe,
+    ProcessId, ReplicaId, ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
@@ -461,6 +461,21 @@ impl LocalState {
     }
 
     // --- peers ----------------------------------------------------------------------------------
+
+    pub(super) fn add_to(&self, inventory: &mut Inventory) {
+        // An entry in `suspects` must outlive the links, until the peer's next status.
+        #[rustfmt::skip]
+        let LocalState {
+            links, contradicting, config: _, replica: _, started_at: _, known_members: _, log: _,
+            delivered: _, undelivered: _, recovered_commit: _, durable: _, disk_full: _,
+            disk_keeps_up: _, is_disk_overdue: _, is_unrepaired: _, is_disk_low: _, successor: _,
+            disk_waiting_since: _, backoff_until: _, epochs: _, saving: _, next_record: _,
+            highest_reported: _, suspects: _, penalty: _, has_claimant: _, has_served_as_member: _,
+            wanted_lines: _, is_rewrite_pending: _, relayed_addresses: _, is_changed: _,
+        } = self;
+        links.add_to(inventory);
+        inventory.add("contradicting", Owner::Peer, contradicting.keys());
+    }
 
     /// The peers that take part in this server's elections.
     pub(super) fn peers(&self) -> impl Iterator<Item = &Status> {

@@ -200,6 +200,11 @@ impl DataTree {
         }
     }
 
+    pub(crate) fn open_snapshots(&self) -> impl Iterator<Item = SnapshotId> {
+        let OpenSnapshots { open } = &self.snapshots;
+        open.keys().copied()
+    }
+
     /// Closes a snapshot, complete or not. Does nothing when it is not open.
     pub fn snapshot_close(&mut self, id: SnapshotId) {
         self.snapshots.open.remove(&id);
