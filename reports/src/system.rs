@@ -37,6 +37,7 @@ pub trait Interpreter {
             changes: |_| Vec::new(),
             requests: |_| Vec::new(),
             client_properties: &[],
+            liveness_properties: &[],
         }
     }
 }
@@ -59,6 +60,8 @@ pub struct Vocabulary {
     pub requests: fn(&str) -> Vec<RequestName>,
     /// The properties to whose violations the election of the current leader is irrelevant.
     pub client_properties: &'static [&'static str],
+    /// The properties whose violations concern a stuck server, although they cite no stall.
+    pub liveness_properties: &'static [&'static str],
 }
 
 /// A part of the system's state.

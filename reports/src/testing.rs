@@ -138,6 +138,7 @@ impl Interpreter for Records {
                 text.split(' ').filter_map(parse).collect()
             },
             client_properties: &[],
+            liveness_properties: &["Progress"],
         }
     }
 }

@@ -525,6 +525,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     }
     chosen.extend((0..all.len()).filter(|index| all[*index].is_pinned));
     chosen.extend(causes::last_changes(run, all, &servers));
+    chosen.extend(causes::last_events_of_stuck_servers(run, all, &servers));
     chosen.extend(causes::faults_of_named_files(run, all, &chosen));
     chosen.extend(causes::whole_faults(all, &chosen));
     chosen.into_iter().collect()
@@ -607,7 +608,9 @@ fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
         Event::Delivered { position, .. } => {
             Statement::new(Routine, format!("delivers {position}"))
         }
-        Event::Halted { reason } => Statement::new(Rare, format!("halted: {reason}")),
+        Event::Halted { reason } => {
+            Statement::new(Rare, format!("halted: {reason}")).about(Topic::Problem)
+        }
         Event::Note(statement) => statement.clone(),
         Event::Other => return None,
     };
@@ -809,6 +812,56 @@ mod tests {
             text.contains("loses power") && text.contains("of file"),
             "{text}"
         );
+    }
+
+    /// A run in which s2 gets stuck in the first second, and many other events follow.
+    fn stuck_run() -> Directory {
+        let dir = Directory::new();
+        let event = |time: usize, server: u16, rest: &str| {
+            format!(r#"{{"time":{time},"server":{server},"process":1,"event":{rest}}}"#) + "\n"
+        };
+        let mut events = [
+            event(
+                1,
+                2,
+                r#""received","from":1,"sent":1,"message":{"text":"SnapEnd"}"#,
+            ),
+            event(
+                2,
+                1,
+                r#""received","from":2,"sent":2,"message":{"kind":"routine","text":"Pong"}"#,
+            ),
+            event(3, 2, r#""note","text":"write failed","topic":"disk-error""#),
+            event(4, 2, r#""note","text":"warns once","topic":"problem""#),
+        ]
+        .concat();
+        for n in 10..10 + 2 * ENTRIES_MAX {
+            events += &event(n, 2, &format!(r#""note","text":"waits {n}""#));
+            events += &event(n, 2, r#""note","text":"warns again","topic":"problem""#);
+        }
+        dir.put("events.jsonl", &events);
+        dir
+    }
+
+    #[test]
+    fn stuck_server_is_shown_with_its_last_errors_and_messages() {
+        let dir = stuck_run();
+        let cited = Evidence::at(2_500_000_000, Source::of_host("s2").unwrap(), "is stuck");
+        let stall = Evidence::stall(2_000_000_000);
+        let shown = || {
+            let text = timeline(&dir);
+            ["SnapEnd", "Pong", "write failed", "warns once"].map(|it| text.contains(it))
+        };
+        dir.set_evidence(vec![cited.clone(), stall.clone()]);
+        assert_eq!(shown(), [true; 4]);
+        dir.set_evidence(vec!["server 2 is stuck".into(), stall.clone()]);
+        assert_eq!(shown(), [true; 4]);
+        dir.set_evidence(vec!["nothing commits".into(), stall]);
+        assert_eq!(shown(), [true, true, true, false]);
+        dir.set_evidence(vec![cited]);
+        assert_eq!(shown(), [false; 4]);
+        dir.replace("outcome.json", "Protocol", "Progress");
+        assert_eq!(shown(), [true; 4]);
     }
 
     #[test]

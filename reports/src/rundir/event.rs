@@ -108,6 +108,10 @@ pub enum Topic {
     Leadership,
     /// A message that allows a server to start serving clients.
     Activation,
+    /// A disk operation has failed.
+    DiskError,
+    /// A server has warned the operator, or has halted.
+    Problem,
     #[default]
     Other,
 }

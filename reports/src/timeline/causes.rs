@@ -1,8 +1,8 @@
 //! Finds the likely causes of a violation, which may be much older than the last events.
 
-use super::{Actor, TimelineEntry};
+use super::{Actor, TimelineEntry, property_of};
 use crate::read::Run;
-use crate::rundir::EntryKind;
+use crate::rundir::{EntryKind, Topic};
 use crate::system::Subject;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const CHANGES_PER_SUBJECT: usize = 2;
 /// Limits the changes of all subjects, because a verdict may describe every server and session.
 const CHANGES_MAX: usize = 20;
+/// The number of different events of each sort that are shown if the verdict names one stuck server.
+/// If any of several may be stuck, each gets one.
+const LAST_EVENTS: usize = 2;
 
 /// Returns the last changes of the state that the verdict names. `cited` are the servers that
 /// it cites.
@@ -52,6 +55,71 @@ pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u1
     turns.sort_by_key(|(turn, _)| *turn);
     turns.truncate(CHANGES_MAX);
     turns.into_iter().map(|(_, index)| index).collect()
+}
+
+/// For a liveness failure, returns the last errors, messages and other rare events of the servers that
+/// may be stuck, however old. Those are the servers that the verdict's first statement names, or else
+/// the `cited` ones.
+pub(super) fn last_events_of_stuck_servers(
+    run: &Run,
+    all: &[TimelineEntry],
+    cited: &BTreeSet<u16>,
+) -> Vec<usize> {
+    let properties = run.vocabulary.liveness_properties;
+    if run.outcome.stall_ns().is_none() && !properties.contains(&property_of(run)) {
+        return Vec::new();
+    }
+    // A statement that cites a server has that server as its subject.
+    let first = run.outcome.evidence().first();
+    let first = first.filter(|it| it.cites.is_none());
+    let mut stuck = BTreeSet::from_iter(first.into_iter().flat_map(|it| servers_in(&it.text)));
+    if stuck.is_empty() {
+        stuck.clone_from(cited);
+    }
+    let count = if stuck.len() == 1 { LAST_EVENTS } else { 1 };
+    let mut found: BTreeMap<(u16, Sort), Vec<usize>> = BTreeMap::new();
+    for (index, entry) in all.iter().enumerate().rev() {
+        for id in entry.servers().filter(|id| stuck.contains(id)) {
+            let Some(sort) = Sort::of(entry, id) else {
+                continue;
+            };
+            let last = found.entry((id, sort)).or_default();
+            if last.len() < count && last.iter().all(|it| all[*it].text != entry.text) {
+                last.push(index);
+            }
+        }
+    }
+    found.into_values().flatten().collect()
+}
+
+/// The sorts of a stuck server's events. Each has its own quota, so that a repeated warning or a routine
+/// message cannot displace a disk error or the last step of a handshake.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sort {
+    DiskError,
+    Problem,
+    Sent { is_routine: bool },
+    Received { is_routine: bool },
+    Other,
+}
+
+impl Sort {
+    fn of(entry: &TimelineEntry, server: u16) -> Option<Sort> {
+        let is_routine = match entry.kind {
+            EntryKind::Rare => false,
+            EntryKind::Routine => true,
+            EntryKind::Logged | EntryKind::Traffic | EntryKind::Repetition => return None,
+        };
+        let is_own = entry.who == Actor::Server(server);
+        match entry.topic {
+            Topic::DiskError => Some(Sort::DiskError),
+            Topic::Problem => Some(Sort::Problem),
+            _ if entry.is_fault() => None,
+            _ if entry.to.is_empty() => (is_own && !is_routine).then_some(Sort::Other),
+            _ if is_own => Some(Sort::Sent { is_routine }),
+            _ => Some(Sort::Received { is_routine }),
+        }
+    }
 }
 
 /// Returns the id of each `server N` in `text`.

@@ -85,6 +85,16 @@ impl Interpreter for Gamekeeper {
                 // Older run directories use this name.
                 "Liveness",
             ],
+            liveness_properties: &[
+                "CopyElects",
+                "LiveSessionKept",
+                "NoDisconnect",
+                "RemovedLeaderReplies",
+                "RolloutKeepsQuorum",
+                "SlowClientKept",
+                "StableRoles",
+                "TimelyExpiry",
+            ],
         }
     }
 }

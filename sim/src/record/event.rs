@@ -123,6 +123,7 @@ impl Event {
     pub fn translate(self) -> rundir::Event {
         use EntryKind::{Rare, Repetition, Routine};
         let note = |kind, text: String| rundir::Event::Note(Statement::new(kind, text));
+        let failure = |topic, text| rundir::Event::Note(Statement::new(Rare, text).about(topic));
         match self {
             Event::Role(role) => rundir::Event::Role(role),
             Event::Established { epoch, last } => rundir::Event::Established {
@@ -186,9 +187,9 @@ impl Event {
                 note(Routine, format!("expires session {session:#x}"))
             }
             Event::Probe { name } => note(Rare, format!("event: {name}")),
-            Event::Problem { problem } => note(Rare, format!("warns: {problem}")),
+            Event::Problem { problem } => failure(Topic::Problem, format!("warns: {problem}")),
             Event::DiskFailed { operation, error } => {
-                note(Rare, format!("disk: {operation}: {error}"))
+                failure(Topic::DiskError, format!("disk: {operation}: {error}"))
             }
         }
     }
