@@ -68,7 +68,10 @@ pub fn annotations(summary: &SweepSummary) -> String {
 fn missing_runs(summary: &SweepSummary) -> String {
     let left = summary.not_run.iter();
     let lines: Vec<String> = left
-        .map(|(command, n)| format!("{n} runs are missing; to continue: {command}"))
+        .map(|(command, n)| match n {
+            Some(n) => format!("{n} runs are missing; to continue: {command}"),
+            None => format!("a shard is missing or has ended early; to continue: {command}"),
+        })
         .chain(summary.other_gaps())
         .collect();
     lines.join("\n")

@@ -27,6 +27,9 @@ pub struct Difference {
     /// What has changed in the runs that have counts in both sweeps, with the number of runs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub differences: BTreeMap<String, u64>,
+    /// Whether both sides are the same open sweeps, which need not end at the same seed.
+    #[serde(skip)]
+    are_open: bool,
 }
 
 /// The part of an outcome that a refactoring preserves.
@@ -93,18 +96,30 @@ impl RunKey {
             intensity_permille: sweep.intensity_permille,
         }
     }
+
+    /// Returns the key of the first seed with the options of `run`, if the sweep is open.
+    fn of_open_start(sweep: &Sweep, run: &SweepRun) -> Option<RunKey> {
+        sweep.seeds.is_open().then(|| RunKey {
+            number: sweep.seeds.first,
+            ..RunKey::of(sweep, run)
+        })
+    }
 }
 
 impl Difference {
     pub fn between(old_path: &Path, new_path: &Path) -> Result<Difference, Error> {
         let mut before = BTreeMap::new();
+        let mut old_starts = BTreeSet::new();
+        let mut new_starts = BTreeSet::new();
         let old = merge(&[old_path], |sweep, run| {
+            old_starts.insert(RunKey::of_open_start(sweep, run));
             before.insert(RunKey::of(sweep, run), RunResult::of(&run.outcome));
         })?;
         let mut in_both = 0;
         let mut changed = Vec::new();
         let mut differences = BTreeMap::new();
         let mut new = merge(&[new_path], |sweep, run| {
+            new_starts.insert(RunKey::of_open_start(sweep, run));
             if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
                 let after = RunResult::of(&run.outcome);
@@ -135,6 +150,7 @@ impl Difference {
             new,
             in_both,
             differences,
+            are_open: old_starts == new_starts && !old_starts.contains(&None),
             changed: changed.into_iter().map(|(_, replay)| replay).collect(),
         })
     }
@@ -160,7 +176,7 @@ impl Difference {
             if !sweep.is_complete() {
                 gaps.push(format!("the {name} sweep is incomplete"));
             }
-            if sweep.runs > self.in_both {
+            if sweep.runs > self.in_both && !(self.are_open && self.in_both > 0) {
                 let runs = counted(sweep.runs - self.in_both, "run");
                 gaps.push(format!("only the {name} sweep has {runs}"));
             }
@@ -280,6 +296,24 @@ mod tests {
         let sweep = Sweep::new("sim sweep".into(), "abc", (0, 3), (0, 1));
         ResultsWriter::open(unstarted.path(), &sweep, false, |_| Ok(())).unwrap();
         assert_eq!(between(&unstarted, &unstarted).exit_code(), 3);
+    }
+
+    #[test]
+    fn open_sweeps_are_compared_as_far_as_both_have_run() {
+        let open = |seeds: std::ops::Range<u64>, has_reached_limit| {
+            let dir = Directory::new();
+            let mut sweep = Sweep::new("sim sweep".into(), "abc", (seeds.start, None), (0, 1));
+            sweep.has_reached_limit = has_reached_limit;
+            let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap();
+            for seed in seeds {
+                writer.add(&sweep_run(seed, Verdict::Valid)).unwrap();
+            }
+            dir
+        };
+        let old = open(0..3, true);
+        assert_eq!(between(&old, &open(0..5, true)).exit_code(), 0);
+        assert_eq!(between(&old, &open(0..3, false)).exit_code(), 3);
+        assert_eq!(between(&old, &open(2..5, true)).exit_code(), 3);
     }
 
     #[test]

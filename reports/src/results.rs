@@ -2,7 +2,8 @@
 //!
 //! The first line is a [`Sweep`], and every other line is a [`SweepRun`], in order of completion. A
 //! killed sweep therefore loses only the runs that were in progress. An unterminated last line is a
-//! partial write and is ignored.
+//! partial write and is ignored. Only the first line is ever replaced: when a sweep is extended, and
+//! when an open sweep reaches its limit.
 //!
 //! Files written by older versions remain readable because every new field has a default. Any other
 //! change requires a new `VERSION`.
@@ -13,12 +14,59 @@ use crate::search::TrialRecord;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 const VERSION: u32 = 2;
 pub const SHARDS_MAX: u64 = 100_000;
+
+/// The seeds of a sweep: the half-open range `A..B`, or the open range `A..`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "(u64, Option<u64>)", into = "(u64, Option<u64>)")]
+pub struct Seeds {
+    pub first: u64,
+    pub end: Option<u64>,
+}
+
+impl Seeds {
+    /// Returns whether the range has no end, so that only a limit ends its sweep.
+    pub fn is_open(self) -> bool {
+        self.end.is_none()
+    }
+
+    /// Returns the seeds that the sweep may run.
+    pub fn range(self) -> Range<u64> {
+        self.first..self.end.unwrap_or(u64::MAX)
+    }
+}
+
+impl From<(u64, u64)> for Seeds {
+    fn from((first, end): (u64, u64)) -> Seeds {
+        (first, Some(end)).into()
+    }
+}
+
+impl From<(u64, Option<u64>)> for Seeds {
+    fn from((first, end): (u64, Option<u64>)) -> Seeds {
+        Seeds { first, end }
+    }
+}
+
+impl From<Seeds> for (u64, Option<u64>) {
+    fn from(seeds: Seeds) -> Self {
+        (seeds.first, seeds.end)
+    }
+}
+
+impl fmt::Display for Seeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}..", self.first)?;
+        self.end.map_or(Ok(()), |end| write!(f, "{end}"))
+    }
+}
 
 /// The parameters of a sweep.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,8 +88,10 @@ pub struct Sweep {
     /// The seed of a systematic search, whose range of seeds is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<u64>,
-    /// The half-open range of seeds.
-    pub seeds: (u64, u64),
+    pub seeds: Seeds,
+    /// Whether this shard of an open sweep has reached its limit, which makes it complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_reached_limit: bool,
     /// The zero-based index of this shard, and the number n of shards. A shard runs every n-th
     /// seed.
     pub shard: (u64, u64),
@@ -92,12 +142,18 @@ impl SweepRun {
 }
 
 impl Sweep {
-    pub fn new(command: String, revision: &str, seeds: (u64, u64), shard: (u64, u64)) -> Sweep {
+    pub fn new(
+        command: String,
+        revision: &str,
+        seeds: impl Into<Seeds>,
+        shard: (u64, u64),
+    ) -> Sweep {
         Sweep {
             version: VERSION,
             revision: revision.into(),
             command,
-            seeds,
+            seeds: seeds.into(),
+            has_reached_limit: false,
             system: None,
             scenarios: BTreeMap::new(),
             intensity_permille: None,
@@ -123,12 +179,11 @@ impl Sweep {
         }
     }
 
-    /// Returns the number of runs in a shard.
-    pub fn runs(&self, shard: u64) -> u64 {
-        let seeds = (self.seeds.1 - self.seeds.0).saturating_sub(shard);
-        seeds
-            .div_ceil(self.shard.1)
-            .saturating_mul(self.scenarios.len().max(1) as u64)
+    /// Returns the number of runs in a shard, or `None` if the sweep is open.
+    pub fn runs(&self, shard: u64) -> Option<u64> {
+        let seeds = (self.seeds.end? - self.seeds.first).saturating_sub(shard);
+        let scenarios = self.scenarios.len().max(1) as u64;
+        Some(seeds.div_ceil(self.shard.1).saturating_mul(scenarios))
     }
 
     /// Returns whether a seed means the same runs in both sweeps, provided that no file has changed.
@@ -164,12 +219,12 @@ impl Sweep {
 
     /// Returns whether this sweep has all runs of `other`, each in the same shard.
     fn includes(&self, other: &Sweep) -> bool {
-        let (first, end) = self.seeds;
-        let (other_first, other_end) = other.seeds;
+        let own = self.seeds.range();
+        let others = other.seeds.range();
         self.has_options_of(other)
-            && first <= other_first
-            && other_end <= end
-            && (other_first - first).is_multiple_of(self.shard.1)
+            && own.start <= others.start
+            && others.end <= own.end
+            && (others.start - own.start).is_multiple_of(self.shard.1)
     }
 
     fn check(&self) -> Result<(), String> {
@@ -181,7 +236,7 @@ impl Sweep {
             ))
         } else if shard >= shards || shards > SHARDS_MAX {
             Err(format!("there is no shard {shard} of {shards}"))
-        } else if self.seeds.0 > self.seeds.1 {
+        } else if self.seeds.end.is_some_and(|end| end < self.seeds.first) {
             Err("`seeds` ends before it begins".into())
         } else {
             Ok(())
@@ -378,27 +433,35 @@ impl ResultsWriter {
         if let Some(file) = sweep.changed_file(&results.sweep) {
             return Err(changed(file));
         }
-        let header_bytes = results.lines.bytes;
         for run in results.by_ref() {
             known(run?).map_err(changed)?;
         }
         self.bytes = results.lines.bytes;
-        if results.sweep.seeds != sweep.seeds {
-            self.replace_header(header_bytes, sweep)
-                .map_err(file_error)?;
+        // An open sweep is incomplete again until it reaches its limit, which may have grown.
+        if results.sweep.seeds != sweep.seeds || sweep.seeds.is_open() {
+            self.replace_header(sweep)?;
         }
         Ok(())
     }
 
     /// Replaces the first line, through a new file so that a failure loses no run.
-    fn replace_header(&mut self, old_bytes: u64, sweep: &Sweep) -> std::io::Result<()> {
+    pub fn replace_header(&mut self, sweep: &Sweep) -> Result<(), Error> {
+        self.rewrite(sweep)
+            .map_err(|error| Error::file(&self.path, error))
+    }
+
+    fn rewrite(&mut self, sweep: &Sweep) -> std::io::Result<()> {
         let temporary = self.path.with_extension("new");
-        let mut file = File::create(&temporary)?;
+        let mut options = OpenOptions::new();
+        let options = options.read(true).write(true).create(true).truncate(true);
+        let mut file = options.open(&temporary)?;
         // As in `open`, the file system may not support locks.
         let _ = file.try_lock();
         writeln!(file, "{}", serde_json::to_string(sweep)?)?;
-        self.file.seek(SeekFrom::Start(old_bytes))?;
-        std::io::copy(&mut (&self.file).take(self.bytes - old_bytes), &mut file)?;
+        self.file.rewind()?;
+        let mut old = BufReader::new((&self.file).take(self.bytes));
+        old.skip_until(b'\n')?;
+        std::io::copy(&mut old, &mut file)?;
         file.sync_data()?;
         fs::rename(temporary, &self.path)?;
         self.bytes = file.stream_position()?;
@@ -478,6 +541,30 @@ mod tests {
         assert_eq!(resume(2, 4, 7), None);
         assert_eq!(resume(1, 100, 7), None, "the seeds would change shards");
         assert_eq!(resume(0, 100, 7), Some(vec![3, 5]));
+    }
+
+    #[test]
+    fn resumed_open_sweep_is_incomplete_until_it_reaches_its_limit_again() {
+        let dir = Directory::new();
+        let dir = dir.path();
+        let header = || {
+            let results = Results::open(&dir.join("results-1-of-2.jsonl"));
+            results.unwrap().unwrap().sweep
+        };
+        let open = Sweep::new("sim sweep --seeds 0..".into(), "abc", (0, None), (1, 2));
+        let ended = Sweep {
+            has_reached_limit: true,
+            ..open.clone()
+        };
+        resume(dir, &sweep((0, 2)), 1).unwrap();
+        let mut writer = ResultsWriter::open(dir, &open, true, |_| Ok(())).unwrap();
+        writer.add(&run(3)).unwrap();
+        writer.replace_header(&ended).unwrap();
+        drop(writer);
+        assert_eq!(header(), ended);
+        assert_eq!(resume(dir, &open, 5).unwrap(), [1, 3]);
+        assert_eq!(header(), open);
+        assert!(resume(dir, &sweep((0, 100)), 7).is_err());
     }
 
     #[test]

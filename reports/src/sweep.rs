@@ -98,8 +98,9 @@ pub struct SweepSummary {
     /// The command line of each sweep, without the shard.
     pub commands: BTreeSet<String>,
     pub runs: u64,
-    /// The number of missing runs, keyed by the command that completes them.
-    pub not_run: BTreeMap<String, u64>,
+    /// The number of missing runs, keyed by the command that completes them. An open sweep has no
+    /// such number.
+    pub not_run: BTreeMap<String, Option<u64>>,
     /// Results files that lack their first line, so that it is unknown which runs they should have.
     #[serde(default)]
     pub empty_files: Vec<String>,
@@ -260,6 +261,8 @@ struct Part {
     shards: Range<u64>,
     /// The results directory of each shard.
     places: BTreeMap<u64, PathBuf>,
+    /// The shards of an open sweep that have reached their limit.
+    at_limit: BTreeSet<u64>,
     done: BTreeSet<(u64, Option<String>)>,
     search: SearchTally,
     /// The failure of the control run, with the number of runs that have it too.
@@ -282,13 +285,17 @@ impl Tally {
     /// Registers the shards of a sweep whose results are in `place`. Returns the index of the sweep
     /// for [`Tally::add`].
     pub fn expect(&mut self, sweep: &Sweep, shards: Range<u64>, place: &Path) -> usize {
-        let is_same =
-            |part: &Part| part.sweep.seeds == sweep.seeds && part.sweep.has_options_of(sweep);
+        let is_same = |part: &Part| {
+            // An open sweep is complete by its shards, whose indices depend on their number.
+            let fits = !sweep.seeds.is_open() || part.sweep.shard.1 == sweep.shard.1;
+            fits && part.sweep.seeds == sweep.seeds && part.sweep.has_options_of(sweep)
+        };
         let part = self.parts.iter().position(is_same).unwrap_or_else(|| {
             self.parts.push(Part {
                 sweep: sweep.clone(),
                 shards,
                 places: BTreeMap::new(),
+                at_limit: BTreeSet::new(),
                 done: BTreeSet::new(),
                 search: SearchTally::default(),
                 like_control: None,
@@ -297,6 +304,9 @@ impl Tally {
         });
         let places = &mut self.parts[part].places;
         places.insert(sweep.shard.0, place.to_path_buf());
+        if sweep.has_reached_limit {
+            self.parts[part].at_limit.insert(sweep.shard.0);
+        }
         part
     }
 
@@ -480,22 +490,22 @@ impl Part {
         Some(self.search.summary(self.sweep.command.clone(), missing))
     }
 
-    fn not_run(&self) -> BTreeMap<String, u64> {
-        let first = self.sweep.seeds.0;
-        let shards = self.sweep.shard.1;
-        let expected = self
-            .shards
-            .clone()
-            .map(|shard| (shard, self.sweep.runs(shard)));
-        let mut left: BTreeMap<u64, u64> = expected.collect();
+    fn not_run(&self) -> BTreeMap<String, Option<u64>> {
+        let mut done: BTreeMap<u64, u64> = BTreeMap::new();
         for (seed, _) in &self.done {
-            if let Some(left) = left.get_mut(&(seed.saturating_sub(first) % shards)) {
-                *left = left.saturating_sub(1);
-            }
+            let shard = seed.saturating_sub(self.sweep.seeds.first) % self.sweep.shard.1;
+            *done.entry(shard).or_default() += 1;
         }
-        let left = left.into_iter().filter(|(_, runs)| *runs > 0);
-        left.map(|(shard, runs)| (self.resume(shard), runs))
-            .collect()
+        let missing = |shard| {
+            let done = done.get(&shard).copied().unwrap_or(0);
+            let left = self.sweep.runs(shard).map(|runs| runs.saturating_sub(done));
+            let is_complete = match left {
+                Some(left) => left == 0,
+                None => done > 0 && self.at_limit.contains(&shard),
+            };
+            (!is_complete).then(|| (self.resume(shard), left))
+        };
+        self.shards.clone().filter_map(missing).collect()
     }
 
     /// Returns the command that completes the missing runs of a shard.
@@ -729,10 +739,17 @@ impl SweepSummary {
     ) -> fmt::Result {
         writeln!(f, "runs       {}: {}", self.runs, counts(&self.verdicts))?;
         if !self.not_run.is_empty() {
-            let missing: u64 = self.not_run.values().sum();
+            let missing = match self.not_run.values().copied().sum::<Option<u64>>() {
+                Some(runs) => runs.to_string(),
+                None => format!(
+                    "the rest of {}",
+                    counted(self.not_run.len() as u64, "shard")
+                ),
+            };
             writeln!(f, "not run    {missing}; to continue:")?;
             for (command, runs) in self.not_run.iter().take(SHARDS_LISTED) {
-                writeln!(f, "           {command}   # {runs} left")?;
+                let left = runs.map_or(String::new(), |runs| format!("   # {runs} left"));
+                writeln!(f, "           {command}{left}")?;
             }
             if let Some(more) = self.not_run.len().checked_sub(SHARDS_LISTED + 1) {
                 writeln!(f, "           and {} more shards", more + 1)?;
@@ -971,7 +988,7 @@ mod tests {
         let missing = some
             .not_run
             .iter()
-            .map(|(command, n)| (command.as_str(), *n));
+            .map(|(command, n)| (command.as_str(), n.unwrap()));
         let missing: Vec<_> = missing.collect();
         let command =
             |shard| format!("sim sweep --seeds 1..10 --shard {shard}/3 --out 'my runs' --resume");
@@ -980,6 +997,34 @@ mod tests {
         assert_eq!(some.exit_code(), 3);
         let all = (1..10).map(|seed| run(seed, Verdict::Valid)).collect();
         assert_eq!(summary(all).exit_code(), 0);
+    }
+
+    #[test]
+    fn open_sweep_is_complete_once_each_shard_has_a_run_and_has_reached_its_limit() {
+        let dir = Directory::new();
+        let write = |shard, has_reached_limit, seeds: &[u64]| {
+            let mut sweep = Sweep::new("sim sweep".into(), "abc", (0, None), shard);
+            sweep.has_reached_limit = has_reached_limit;
+            let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap();
+            for seed in seeds {
+                writer.add(&run(*seed, Verdict::Valid)).unwrap();
+            }
+            merge(&[dir.path()], |_, _| ()).unwrap()
+        };
+        for summary in [
+            write((0, 2), true, &[0, 2, 4]),
+            write((1, 2), false, &[1]),
+            write((1, 2), true, &[]),
+        ] {
+            assert_eq!((summary.exit_code(), summary.not_run.len()), (3, 1));
+            for text in [summary.to_string(), junit(&summary), annotations(&summary)] {
+                assert!(text.contains("sim sweep --shard 1/2 --out"), "{text}");
+            }
+        }
+        let whole = write((1, 2), true, &[1]);
+        assert_eq!((whole.exit_code(), whole.commands.len()), (0, 1));
+        assert!(junit(&whole).contains("failures=\"0\""));
+        assert_eq!(write((1, 3), true, &[1]).not_run.len(), 2);
     }
 
     #[test]

@@ -9,7 +9,7 @@ inputs:
     description: The system file or Compose file. To merge a second Compose file, add `--system FILE` to `flags`.
     default: system.toml
   seeds:
-    description: The half-open range of seeds
+    description: The half-open range of seeds. An open range such as `0..` needs `--budget` or `--minutes` in `flags`.
     default: 0..100
   shard:
     description: In the mode `shard`, the index of the shard, from 0, and the number of shards

@@ -10,7 +10,7 @@ use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, quo
 use crate::search::Trial;
 use crate::{Keep, Run, System};
 use gamekeeper_reports::cli::print_error;
-use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
+use gamekeeper_reports::results::{ResultsWriter, Seeds, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Identity, Outcome, Symptom, Verdict};
 use gamekeeper_reports::sweep::{SweepSummary, Tally};
 use gamekeeper_world::lock;
@@ -18,6 +18,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -43,7 +44,7 @@ const INTERRUPTION_POLL: Duration = Duration::from_millis(50);
 pub struct SweepOptions {
     /// The command line with the arguments that determine the set of runs, excluding the shard.
     pub command: String,
-    pub seeds: (u64, u64),
+    pub seeds: Seeds,
     /// The index of the shard to run, from 0, and the number of shards.
     pub shard: (u64, u64),
     /// Scenario files with their names; if there are none, everything is generated from the seed.
@@ -138,8 +139,7 @@ pub(crate) fn run_jobs<'a, S: System>(
         Ok(())
     };
     let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)?;
-    let left = sweep.runs(shard.0).saturating_sub(tally.runs());
-    let bar = progress_bar(search_seed.is_none().then_some(left), options.quiet);
+    let bar = progress_bar(&sweep, tally.runs(), options.quiet);
     let results = Mutex::new(SweepResults {
         writer,
         tally,
@@ -147,6 +147,7 @@ pub(crate) fn run_jobs<'a, S: System>(
         inputs,
         announced: BTreeSet::new(),
         is_stopped: false,
+        has_found_first: false,
         budget: options.budget,
     });
 
@@ -157,10 +158,11 @@ pub(crate) fn run_jobs<'a, S: System>(
     let exits = Arc::new(AtomicBool::new(false));
     let interrupted =
         interruption(&exits).map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    let should_continue = || {
-        let is_stopped = interrupted.load(Ordering::Relaxed) || lock(&results).has_ended();
-        !is_stopped && deadline.is_none_or(|at| Instant::now() < at)
-    };
+    let has_time_ended =
+        || lock(&results).has_spent_budget() || deadline.is_some_and(|at| Instant::now() >= at);
+    let is_aborted = || interrupted.load(Ordering::Relaxed) || lock(&results).is_stopped;
+    let has_found_first = || lock(&results).has_found_first;
+    let should_continue = || !is_aborted() && !has_time_ended() && !has_found_first();
     let running = Mutex::new(BTreeSet::new());
     let running = || running.lock().expect("a worker does not panic");
     let control = Control::default();
@@ -216,8 +218,25 @@ pub(crate) fn run_jobs<'a, S: System>(
         done
     })?;
     bar.finish_and_clear();
-    let results = results.into_inner().expect("a worker does not panic");
-    Ok(results.tally.summary())
+    // The first violation is the limit only of a sweep that has no time.
+    let has_time = options.budget.is_some() || deadline.is_some();
+    let is_at_limit = has_time_ended() || has_found_first() && !has_time;
+    sweep.has_reached_limit = sweep.seeds.is_open() && is_at_limit && !is_aborted();
+    let mut results = results.into_inner().expect("a worker does not panic");
+    let mut save_error = None;
+    if sweep.has_reached_limit {
+        match results.writer.replace_header(&sweep) {
+            Ok(()) => {
+                _ = results
+                    .tally
+                    .expect(&sweep, shard.0..shard.0 + 1, &options.out)
+            }
+            Err(error) => save_error = Some(error.to_string()),
+        }
+    }
+    let mut summary = results.tally.summary();
+    summary.save_error = save_error.or(summary.save_error);
+    Ok(summary)
 }
 
 /// Prints the runs that are in progress, because the process may be killed before a stalled run
@@ -262,9 +281,9 @@ type Named = (String, ScenarioFile);
 
 /// All runs of the shard: all scenarios with the first seed, then with the next.
 fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, Option<&Named>)> {
-    let (first, end) = options.seeds;
+    let Range { start, end } = options.seeds.range();
     let (shard, shards) = options.shard;
-    let seeds = first.saturating_add(shard)..end;
+    let seeds = start.saturating_add(shard)..end;
     let named: Vec<Option<&Named>> = if options.scenarios.is_empty() {
         vec![None]
     } else {
@@ -285,8 +304,10 @@ struct SweepResults {
     inputs: BTreeMap<String, String>,
     /// The failures that have been printed.
     announced: BTreeSet<Identity>,
-    /// Whether no further run may start.
+    /// Whether an error has ended the sweep.
     is_stopped: bool,
+    /// Whether a violation has ended the sweep, because of [`SweepOptions::stop_at_first`].
+    has_found_first: bool,
     budget: Option<Duration>,
 }
 
@@ -295,8 +316,8 @@ impl SweepResults {
         Duration::from_nanos(self.tally.cpu_ns())
     }
 
-    fn has_ended(&self) -> bool {
-        self.is_stopped || self.budget.is_some_and(|it| self.cpu_time() >= it)
+    fn has_spent_budget(&self) -> bool {
+        self.budget.is_some_and(|it| self.cpu_time() >= it)
     }
 
     fn progress(&self) -> String {
@@ -349,7 +370,7 @@ impl Control {
         options: &SweepOptions,
         outcome: &mut Outcome,
     ) -> bool {
-        let (first, end) = options.seeds;
+        let Range { start: first, end } = options.seeds.range();
         if end - first < 2 || !system.needs_control(outcome) {
             return false;
         }
@@ -418,7 +439,7 @@ fn run_one<S: System>(
         save_error: None,
         inputs: BTreeMap::new(),
     };
-    let is_sampled = (number - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
+    let is_sampled = (number - options.seeds.first).is_multiple_of(REPEATED_ONE_IN);
     let is_kept = lock(results).tally.wants_directory(&result);
     if is_kept || is_sampled && !system.is_hermetic() {
         if let Some(identity) = run.outcome.identity()
@@ -446,7 +467,8 @@ fn run_one<S: System>(
         matches!(run.outcome.verdict, Verdict::Invalid { .. }) && run.outcome.known.is_none();
     result.fails_like_control =
         is_violation && control.fails_like(system, options, &mut run.outcome);
-    lock(results).is_stopped |= is_violation && !result.fails_like_control && options.stop_at_first;
+    lock(results).has_found_first |=
+        is_violation && !result.fails_like_control && options.stop_at_first;
     result.outcome = run.outcome.clone();
     result.inputs = run.inputs.clone();
     if lock(results).tally.wants_directory(&result) {
@@ -463,7 +485,7 @@ fn run_one<S: System>(
     }
     lock(results).add(result);
     let is_confirmed = lock(results).tally.has_runs_like_and_unlike_control(part);
-    lock(results).is_stopped |= is_confirmed && options.stop_at_first;
+    lock(results).has_found_first |= is_confirmed && options.stop_at_first;
     bar.set_message(lock(results).progress());
     bar.inc(1);
     if let Some(dir) = dir
@@ -573,8 +595,11 @@ fn scenario_of<S: System>(
     scenario.map_err(|error| format!("{name}: {error}"))
 }
 
-/// The number of runs of a search is not known in advance.
-fn progress_bar(runs: Option<u64>, quiet: bool) -> ProgressBar {
+/// Creates the bar for the runs that follow the `resumed` ones. Their number is not known in advance
+/// for a search or an open sweep.
+fn progress_bar(sweep: &Sweep, resumed: u64, quiet: bool) -> ProgressBar {
+    let runs = sweep.runs(sweep.shard.0).filter(|_| sweep.search.is_none());
+    let runs = runs.map(|runs| runs.saturating_sub(resumed));
     let bar = runs
         .map_or_else(ProgressBar::no_length, ProgressBar::new)
         .with_message("0 failures");
@@ -583,7 +608,8 @@ fn progress_bar(runs: Option<u64>, quiet: bool) -> ProgressBar {
     }
     let template = match runs {
         Some(_) => "{bar:40} {pos}/{len} seeds in {elapsed}, {per_sec}, {msg}, {eta} left",
-        None => "{pos} trials in {elapsed}, {msg}",
+        None if sweep.search.is_some() => "{pos} trials in {elapsed}, {msg}",
+        None => "{pos} seeds in {elapsed}, {msg}",
     };
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     bar

@@ -119,7 +119,11 @@ fn command(text: &str) -> String {
 fn missing_runs(summary: &SweepSummary) -> String {
     let mut out = String::new();
     for (resume, runs) in &summary.not_run {
-        out += &format!("<p>{} left. To continue:</p>\n", counted(*runs, "run"));
+        let missing = match runs {
+            Some(runs) => format!("{} left", counted(*runs, "run")),
+            None => "A shard is missing or has ended early".into(),
+        };
+        out += &format!("<p>{missing}. To continue:</p>\n");
         out += &command(resume);
     }
     for gap in summary.other_gaps() {

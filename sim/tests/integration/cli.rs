@@ -57,6 +57,7 @@ fn usage_error_is_exit_code_2_and_one_line() {
     fails_with(&["--seed", "many"], "many");
     fails_with(&["--seed", "1", "--intensity", "-3"], "-3");
     fails_with(&["sweep"], "--seeds");
+    fails_with(&["sweep", "--seeds", "5.."], "--budget");
     fails_with(&["sweep", "--seeds", "5..5"], "5..5");
     fails_with(&["sweep", "--seeds", "0..1", "--jobs", "0"], "0");
     fails_with(&["sweep", "--seeds", "9..5"], "A below B");

@@ -61,6 +61,38 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
 }
 
 #[test]
+fn open_sweep_is_complete_when_its_time_has_ended_but_not_when_it_is_interrupted() {
+    let temp = TempDir::new().unwrap();
+    let dir = temp.path();
+    let short = "plan = []\nprofile = []\nphases.faults_ms = 100\nworkloads = [{ clients = 1 }]\n\
+                 cluster = { voters = 1, observers = 0 }";
+    fs::write(dir.join("short.toml"), short).unwrap();
+    let start = |flags: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
+        command.args("sweep --seeds 0.. --scenario short.toml --jobs 1".split(' '));
+        command.args(flags.split(' ')).current_dir(dir);
+        command.stdout(Stdio::null()).spawn().unwrap()
+    };
+    let merged = || merge(&[dir.join("runs")], |_, _| ()).unwrap();
+    let code = |mut child: std::process::Child| child.wait().unwrap().code().unwrap();
+    assert_eq!(code(start("--budget 1s --shard 0/2")), 0);
+    let missing = "--seeds 0.. --budget 1s --scenario short.toml --shard 1/2";
+    assert!(merged().to_string().contains(missing), "{}", merged());
+
+    let child = start("--minutes 60 --shard 1/2");
+    let results = dir.join("runs/results-1-of-2.jsonl");
+    while fs::read_to_string(&results).map_or(0, |text| text.lines().count()) < 2 {
+        thread::park_timeout(Duration::from_millis(1));
+    }
+    let sent = Command::new("kill").arg(child.id().to_string()).status();
+    assert!(sent.unwrap().success());
+    assert_eq!((code(child), merged().exit_code()), (3, 3));
+
+    assert_eq!(code(start("--budget 1s --shard 1/2 --resume")), 0);
+    assert_eq!(merged().exit_code(), 0, "{}", merged());
+}
+
+#[test]
 #[ignore = "slow: cargo test --workspace -- --ignored interrupted_sweep_prints_the_command_to_resume_it"]
 fn interrupted_sweep_prints_the_command_to_resume_it() {
     let temp = TempDir::new().unwrap();
@@ -124,7 +156,7 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     child.kill().expect("the sweep is still running");
     child.wait().expect("the sweep was killed");
     let part = merge(&[&killed], |_, _| ()).expect("the sweep has results");
-    let missing: u64 = part.not_run.values().sum();
+    let missing: u64 = part.not_run.values().flatten().sum();
     assert!(missing > 0 && part.runs + missing == RUNS as u64, "{part}");
     let code = sweep(dir, &["--out", "killed", "--resume"]).status();
     assert_eq!(

@@ -4,7 +4,7 @@ use crate::commands::system::Executables;
 use crate::spec::file::Test;
 use crate::spec::start_time::coming_midnight;
 use gamekeeper_reports::output;
-use gamekeeper_runner::System;
+use gamekeeper_reports::results::Seeds;
 use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};
 use gamekeeper_runner::scenario::quoted;
 use gamekeeper_runner::sweep::sweep;
@@ -35,9 +35,10 @@ const KEPT_VARIABLES: [&str; 12] = [
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// Run this half-open range of seeds, each of which is one schedule.
-    #[arg(long, value_name = "A..B", value_parser = parse_seeds, default_value = "0..50")]
-    seeds: (u64, u64),
+    /// Run these seeds, each of which is one schedule. The open range 0.. needs --budget, --minutes
+    /// or --stop-at-first.
+    #[arg(long, value_name = "A..[B]", value_parser = parse_seeds, default_value = "0..50")]
+    seeds: Seeds,
     /// Pass this environment variable, in addition to PATH, HOME and the directories of build tools.
     /// Its value is saved with the runs.
     #[arg(long, value_name = "NAME[=VALUE]")]
@@ -88,8 +89,7 @@ impl Arguments {
         let path = save(&options.out, &text)
             .map_err(|error| format!("{}: {error}; choose another --out", options.out.display()))?;
         let system = Executables::open(&path)?;
-        let (first, end) = self.seeds;
-        options.command = format!("{} sweep --seeds {first}..{end}", system.command());
+        options.command = self.batch.sweep_command(&system, self.seeds);
         report_batch(&system, &self.batch, sweep(&system, &options)?)
     }
 

@@ -17,7 +17,7 @@ use gamekeeper_reports::cli::{
 };
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
-use gamekeeper_reports::results::{SHARDS_MAX, recorded_start_time};
+use gamekeeper_reports::results::{SHARDS_MAX, Seeds, recorded_start_time};
 use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
@@ -67,6 +67,7 @@ pub const RUNS: &str = "runs";
 /// The [`System::name`] of a system that a Rust test runs.
 pub const TEST_NAME: &str = "cargo test";
 const EXIT_USAGE: u8 = 2;
+const LIMITS: &str = "--budget TIME, --minutes N or --stop-at-first";
 const IS_INPUT: &str = "this is an input of the command";
 
 const EXIT_CODES: &str =
@@ -174,11 +175,12 @@ struct Cli<O: Args, I: Args, E: Subcommand> {
 
 #[derive(Subcommand, Debug)]
 enum Command<O: Args, I: Args, E: Subcommand> {
-    /// Run a range of seeds in parallel, and print a summary.
+    /// Run seeds in parallel, for a range or for a time, and print a summary.
     ///
     /// Each finished run is appended to results.jsonl in the --out directory; `merge` reads
     /// that file. Ctrl-C stops starting new runs and prints the summary; a second Ctrl-C exits
-    /// immediately. Exit code: as for a single run, and 3 if runs are missing.
+    /// immediately. Exit code: as for a single run, and 3 if the sweep is incomplete. A closed
+    /// range is complete when all its seeds have run, and an open one when its time has ended.
     Sweep {
         #[command(flatten)]
         options: O,
@@ -228,7 +230,7 @@ enum Command<O: Args, I: Args, E: Subcommand> {
     /// exemptions, because a check that no longer runs changes no fingerprint.
     ///
     /// Exit code: 1 if there is a difference, 3 if a run is missing from either sweep, and 0
-    /// otherwise.
+    /// otherwise. Two sweeps of the same open range may end at different seeds.
     Diff(DiffArguments),
 }
 
@@ -291,9 +293,10 @@ struct RunArgs {
 
 #[derive(Args, Debug)]
 struct SweepArgs {
-    /// Run this half-open range of seeds: 0..100 is 0 to 99.
-    #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
-    seeds: (u64, u64),
+    /// Run these seeds: 0..100 is 0 to 99. The open range 0.. needs --budget, --minutes or
+    /// --stop-at-first.
+    #[arg(long, value_name = "A..[B]", value_parser = parse_seeds)]
+    seeds: Seeds,
     /// Run this scenario file (TOML), or each file in this directory, with every seed.
     #[arg(long, value_name = "FILE|DIR")]
     scenario: Option<PathBuf>,
@@ -322,6 +325,7 @@ pub struct BatchArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_budget)]
     pub budget: Option<Duration>,
     /// Start no new run after this many minutes of wall-clock time, as in a CI job with a timeout.
+    /// With --resume, the time begins again.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     minutes: Option<u64>,
     /// Start no new run after the first violation.
@@ -642,6 +646,7 @@ pub fn timeline_of(system: &impl System, dir: &Path) -> Result<String, String> {
 }
 
 fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
+    let seeds = args.seeds;
     args.batch.share_start_time(system);
     let mut scenarios = Vec::new();
     let paths = args.scenario.as_deref().map(files_of).transpose()?;
@@ -649,12 +654,11 @@ fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
         let name = path.display().to_string();
         let file = read_scenario(system, &path)?;
         // Report an invalid scenario before the first run. Validity does not depend on the seed.
-        file.resolve(system, Some(args.seeds.0), args.intensity)
+        file.resolve(system, Some(seeds.first), args.intensity)
             .map_err(|error| format!("{name}: {error}"))?;
         scenarios.push((name, file));
     }
-    let (first, end) = args.seeds;
-    let mut command = format!("{} sweep --seeds {first}..{end}", system.command());
+    let mut command = args.batch.sweep_command(system, seeds);
     if let Some(path) = &args.scenario {
         command += &format!(" --scenario {}", quoted(&path.display().to_string()));
     }
@@ -664,7 +668,7 @@ fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
     let options = SweepOptions {
         scenarios,
         intensity_permille: args.intensity,
-        ..args.batch.prepare(command, args.seeds)?
+        ..args.batch.prepare(command, seeds)?
     };
     report_batch(system, &args.batch, sweep::sweep(system, &options)?)
 }
@@ -679,9 +683,27 @@ impl BatchArgs {
         }
     }
 
+    /// Returns the command that sweeps `seeds`. An open range needs its limits to be repeated.
+    pub fn sweep_command(&self, system: &impl System, seeds: Seeds) -> String {
+        let mut command = format!("{} sweep --seeds {seeds}", system.command());
+        if seeds.is_open() {
+            command.extend(self.budget.map(|it| format!(" --budget {}s", it.as_secs())));
+            command.extend(self.minutes.map(|it| format!(" --minutes {it}")));
+            command.extend(self.stop_at_first.then_some(" --stop-at-first"));
+        }
+        command
+    }
+
+    fn has_limit(&self) -> bool {
+        self.budget.is_some() || self.minutes.is_some() || self.stop_at_first
+    }
+
     /// Prepares the output directories, and returns the options of a sweep of generated scenarios.
     /// `command` is the command line that repeats the sweep.
-    pub fn prepare(&self, command: String, seeds: (u64, u64)) -> Result<SweepOptions, String> {
+    pub fn prepare(&self, command: String, seeds: Seeds) -> Result<SweepOptions, String> {
+        if seeds.is_open() && !self.has_limit() {
+            return Err(format!("--seeds {seeds} has no end; specify {LIMITS}"));
+        }
         // Marking an existing directory changes listings, so it must precede the runs.
         if let Some(dir) = self.html.as_ref().filter(|dir| dir.is_dir()) {
             output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -1042,14 +1064,17 @@ fn parse_intensity(text: &str) -> Result<u32, String> {
     }
 }
 
-/// Parses a half-open range of seeds, such as `0..100`.
-pub fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
-    match text.split_once("..").map(|(a, b)| (a.parse(), b.parse())) {
-        Some((Ok(first), Ok(end))) if first < end => Ok((first, end)),
-        _ => Err(format!(
-            "`{text}` is not a range of seeds; use A..B with A below B"
-        )),
-    }
+/// Parses a range of seeds, such as `0..100` or `0..`.
+pub fn parse_seeds(text: &str) -> Result<Seeds, String> {
+    let parse = |(first, end): (&str, &str)| {
+        let end = (!end.is_empty()).then(|| end.parse()).transpose().ok()?;
+        let first = first.parse().ok()?;
+        Some(Seeds { first, end })
+    };
+    let seeds = text.split_once("..").and_then(parse);
+    seeds.filter(|it| !it.range().is_empty()).ok_or_else(|| {
+        format!("`{text}` is not a range of seeds; use A..B with A below B, or A.. with a limit")
+    })
 }
 
 fn parse_budget(text: &str) -> Result<Duration, String> {
@@ -1102,9 +1127,12 @@ mod tests {
     }
 
     #[test]
-    fn seeds_are_half_open_and_not_empty() {
-        assert_eq!(parse_seeds("3..7"), Ok((3, 7)));
-        for text in ["", "3", "..", "3..", "7..3", "3..3", "-1..3", "a..b"] {
+    fn seeds_are_a_range_that_is_not_empty() {
+        assert_eq!(parse_seeds("3..7"), Ok((3, 7).into()));
+        assert_eq!(parse_seeds("3.."), Ok((3, None).into()));
+        for text in [
+            "", "3", "..", "..3", "3..x", "7..3", "3..3", "-1..3", "a..b",
+        ] {
             assert!(parse_seeds(text).is_err(), "{text}");
         }
     }

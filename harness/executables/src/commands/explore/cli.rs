@@ -38,7 +38,7 @@ impl Arguments {
         let mut command = format!("{} explore --seed {seed}", system.command());
         command.extend(budget.map(|it| format!(" --budget {}s", it.as_secs())));
         command.extend(self.trials.map(|it| format!(" --trials {it}")));
-        let mut options = self.batch.prepare(command, (0, 0))?;
+        let mut options = self.batch.prepare(command, (0, 0).into())?;
         options.budget = budget;
         let trials =
             Explorer::new(system, seed).take(self.trials.map_or(usize::MAX, |it| it as usize));
