@@ -6,6 +6,7 @@ of a scenario file, to the fields that differ, or to "crash" or "interrupt".
 
 import json
 import os
+import subprocess
 import sys
 
 sim = os.environ["SIM"]
@@ -18,22 +19,31 @@ if scenario and not os.path.exists(scenario):
     sys.exit(2)
 outcomes = json.loads(os.environ["OUTCOMES"])
 header, template = json.loads(os.environ["TEMPLATE"])
-first, end = map(int, options["--seeds"].split(".."))
+first, end = (int(seed) if seed else None for seed in options["--seeds"].split(".."))
+shard, shards = map(int, options.get("--shard", "0/1").split("/"))
 flags = "".join(f" {flag} {options[flag]}" for flag in ("--scenario", "--intensity") if flag in options)
 name = os.path.basename(scenario)
-header |= {"seeds": [first, end], "scenarios": {name: "0"} if name else {}}
-if "--budget" in options:
-    end = first + int(options["--budget"].removesuffix("s"))
+header |= {"seeds": [first, end], "shard": [shard, shards], "scenarios": {name: "0"} if name else {}}
+if end is None:
+    header["has_reached_limit"] = True
+    end = first + shards * int(options["--budget"].removesuffix("s"))
+
+runs = []
+for seed in range(first + shard, end, shards):
+    outcome = outcomes.get(f"{seed}{flags}", outcomes.get(name, {}))
+    if outcome in ("crash", "interrupt"):
+        header["has_reached_limit"] = False
+        break
+    run = {"seed": seed, "cpu_ns": 10**9, "scenario": name or None, "replay": f"sim --seed {seed}{flags}"}
+    runs.append(template | run | outcome)
 
 os.makedirs(options["--out"], exist_ok=True)
-with open(options["--out"] + "/results.jsonl", "w") as results:
-    print(json.dumps(header), file=results)
-    for seed in range(first, end):
-        outcome = outcomes.get(f"{seed}{flags}", outcomes.get(name, {}))
-        if outcome == "crash":
-            sys.exit(134)
-        if outcome == "interrupt":
-            break
-        run = {"seed": seed, "cpu_ns": 10**9, "scenario": name or None, "replay": f"sim --seed {seed}{flags}"}
-        print(json.dumps(template | run | outcome), file=results)
-os.execv(sim, [sim, "merge", options["--out"], "--json"])
+file = "results.jsonl" if shards == 1 else f"results-{shard}-of-{shards}.jsonl"
+with open(os.path.join(options["--out"], file), "w") as results:
+    results.writelines(json.dumps(line) + "\n" for line in [header, *runs])
+if outcome == "crash":
+    sys.exit(134)
+summary = json.loads(subprocess.run([sim, "merge", options["--out"], "--json"], stdout=subprocess.PIPE).stdout)
+# Unlike `merge`, a sweep does not miss the other shards.
+summary["not_run"] = {command: left for command, left in summary["not_run"].items() if shards == 1 or f" {shard}/" in command}
+print(json.dumps(summary))

@@ -17,6 +17,7 @@ SIM = OUT / "build/sim"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 # The exit codes of `sim` for verdicts, as opposed to errors and crashes.
 VERDICT_CODES = (0, 1, 3)
+# The distance between the first seeds of two sweeps.
 SEEDS_PER_SWEEP = 1_000_000
 # A scenario's sweep grows until it reaches the probes. If a tenth of all seeds do, 128 seeds miss
 # them in one of 700,000 runs.
@@ -160,7 +161,8 @@ class Job:
         return json.loads(self.run(SIM, *arguments, "--json", codes=VERDICT_CODES, timeout=timeout).stdout)
 
     def sweep(self, directory, first, count, *flags, timeout=None):
-        seeds = f"{first}..{first + count}"
+        """Sweeps `count` seeds, or an open range if that is None."""
+        seeds = f"{first}.." if count is None else f"{first}..{first + count}"
         return self.summarise("sweep", "--seeds", seeds, "--out", self.results / directory, *flags, timeout=timeout)
 
 
@@ -188,29 +190,13 @@ def build(job):
 
 def sweep_shard(shard, job):
     plan = job.plan
-    count = SEEDS_PER_SWEEP // plan.shards
     for index, sweep in enumerate(SWEEPS):
-        first = plan.first + index * SEEDS_PER_SWEEP + shard * count
+        first = plan.first + index * SEEDS_PER_SWEEP
         seconds = math.ceil(plan.budget_minutes * 60 * sweep.budget_percent / 100 / plan.shards)
-        summary = job.sweep(sweep.directory, first, count, "--budget", f"{seconds}s", *sweep.flags)
-        if summary["not_run"] and summary["cpu_ns"] < seconds * 10**9:
+        summary = job.sweep(sweep.directory, first, None, "--budget", f"{seconds}s", "--shard", f"{shard}/{plan.shards}", *sweep.flags)
+        if summary["not_run"]:
             reason = summary["save_error"] or "it was interrupted"
             raise JobError(f"the sweep {sweep.directory} has not spent its budget: {reason}")
-        trim_range(job.results / sweep.directory / "results.jsonl")
-
-
-def trim_range(path):
-    """Ends a sweep's range where its budget has ended, so that `sim merge` reports no missing runs.
-
-    A sweep starts its runs in the order of their seeds and finishes each, so the range has no holes.
-    """
-    line, *runs = path.read_text().removesuffix("\n").split("\n")
-    header = json.loads(line)
-    first, planned_end = header["seeds"]
-    end = first + len(runs) // max(1, len(header["scenarios"]))
-    header["seeds"] = [first, end]
-    header["command"] = header["command"].replace(f"..{planned_end}", f"..{end}")
-    write_atomically(path, "\n".join([json.dumps(header), *runs, ""]))
 
 
 def check_scenarios(job):

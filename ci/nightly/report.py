@@ -74,7 +74,7 @@ def replay(job, directory, failure):
 
 
 def find_results(directories):
-    return [path for directory in directories for path in directory.rglob("results.jsonl")]
+    return [path for directory in directories for path in directory.rglob("results*.jsonl")]
 
 
 class Findings:

@@ -146,7 +146,7 @@ class NightlyTest(unittest.TestCase):
         self.expect([], "regressions report", MUTANTS="3")
 
     def test_missing_shard_fails_even_if_an_earlier_run_has_left_its_results(self):
-        self.start("--budget 1 --first 0 --shards 2 build sweep-1", outcomes={500_000: INVALID})
+        self.start("--budget 1 --first 0 --shards 2 build sweep-1", outcomes={1: INVALID})
         shard = self.root / "runs/nightly/sweep-1"
         shutil.copytree(shard, self.root / "stale")
         self.expect(["`sweep-1`"], "--budget 1 --shards 2 build sweep-0 scenarios regressions benchmark report")
@@ -185,6 +185,9 @@ class NightlyTest(unittest.TestCase):
         for shards in (1, 3):
             # Four runs check the story.
             self.assertIn("Of 304 runs", self.expect([], f"--budget 5 --shards {shards}"))
+            self.assertNotIn("Missing runs", (self.root / "runs/nightly/report/sweeps/index.html").read_text())
+            headers = (json.loads(path.read_text().split("\n")[0]) for path in self.root.glob("runs/*/sweep-*/*/*/default/*.jsonl"))
+            self.assertEqual(sorted(header["shard"] for header in headers), [[shard, shards] for shard in range(shards)])
 
     def test_bad_arguments_are_rejected_before_the_last_run_is_removed(self):
         self.start("build")
