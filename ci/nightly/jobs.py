@@ -183,7 +183,6 @@ def count_verdicts(summary):
 
 def build(job):
     write_atomically(PLAN, json.dumps(asdict(job.plan)))
-    # The replay commands select the binary in the same way, and therefore reuse this build.
     job.run("cargo", "build", "--locked", "--profile", "checked", "--bin", "sim")
     shutil.copy(TARGET / "checked/sim", SIM)
 

@@ -21,7 +21,8 @@ pub fn version() -> String {
 }
 
 /// Returns a command such as `cargo run --release`, with the profile of the running binary, so that
-/// the command reuses its build.
+/// the command reuses its build. The exception is the nightly run's profile `checked`, which takes its
+/// reader minutes to build: `quick` has the same fingerprints and overflow checks.
 pub fn cargo(subcommand: &str) -> String {
     cargo_in_profile(subcommand, env!("GAMEKEEPER_PROFILE_DIR"))
 }
@@ -30,6 +31,7 @@ fn cargo_in_profile(subcommand: &str, profile_dir: &str) -> String {
     match profile_dir {
         "debug" => format!("cargo {subcommand}"),
         "release" => format!("cargo {subcommand} --release"),
+        "checked" => cargo_in_profile(subcommand, "quick"),
         profile => format!("cargo {subcommand} --profile {profile}"),
     }
 }
@@ -42,10 +44,12 @@ mod tests {
     fn commands_name_the_running_profile() {
         assert_eq!(cargo_in_profile("run", "debug"), "cargo run");
         assert_eq!(cargo_in_profile("run", "release"), "cargo run --release");
-        assert_eq!(
-            cargo_in_profile("run", "quick"),
-            "cargo run --profile quick"
-        );
+        for profile in ["quick", "checked"] {
+            assert_eq!(
+                cargo_in_profile("run", profile),
+                "cargo run --profile quick"
+            );
+        }
 
         // The path ends in PROFILE/deps/BINARY.
         let binary = std::env::current_exe().unwrap();
