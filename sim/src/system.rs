@@ -24,6 +24,7 @@ use std::sync::atomic::Ordering;
 
 const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
   sim sweep --seeds 0..100      Run 100 seeds, and group their failures
+  sim sweep --budget 10m        Run random seeds for ten minutes of CPU time
   sim shrink runs/seed-7        Shrink a failing run to a minimal scenario
   sim amplify runs/seed-7       Turn it into a regression test
   sim replay runs/seed-7        Replay a run, and compare the fingerprints

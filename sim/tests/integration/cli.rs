@@ -3,8 +3,9 @@
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use tempfile::TempDir;
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
@@ -52,11 +53,13 @@ fn fails_with(args: &[&str], word: &str) {
 
 #[test]
 fn usage_error_is_exit_code_2_and_one_line() {
-    fails_with(&[], "--seed");
     fails_with(&["--flood"], "--flood");
     fails_with(&["--seed", "many"], "many");
     fails_with(&["--seed", "1", "--intensity", "-3"], "-3");
     fails_with(&["sweep"], "--seeds");
+    fails_with(&["sweep", "--budget=1s", "--shard=0/2"], "--seeds 0..");
+    fails_with(&["sweep", "--budget=1s", "--resume"], "--seeds 0..");
+    fails_with(&["replay", "--intensity=2"], "--seed N");
     fails_with(&["sweep", "--seeds", "5.."], "--budget");
     fails_with(&["sweep", "--seeds", "5..5"], "5..5");
     fails_with(&["sweep", "--seeds", "0..1", "--jobs", "0"], "0");
@@ -359,6 +362,37 @@ fn seed_is_replayed_and_logged_without_a_run_directory() {
         let text = print_short(&Vec::from_iter(command.split(' ')));
         assert!(text.contains(fingerprint.unwrap()), "{text}");
         assert_eq!(text.contains(" INFO "), command.ends_with("--log"));
+    }
+}
+
+#[test]
+fn command_without_a_seed_prints_a_random_one_first() {
+    let dir = TempDir::new().unwrap();
+    let mut seeds = std::collections::BTreeSet::new();
+    for (command, prefix) in [
+        ("", "scenario   seed "),
+        ("--json", "seed       "),
+        ("sweep --jobs 1 --budget 1m", "seeds      "),
+        ("sweep --jobs 1 --minutes 1 --json", "seeds      "),
+    ] {
+        let mut child = Command::new(env!("CARGO_BIN_EXE_sim"))
+            .args(command.split_whitespace())
+            .current_dir(&dir)
+            .env("SIM_IN_PROCESS", "1")
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut line = String::new();
+        let read = if command.ends_with("--json") {
+            BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut line)
+        } else {
+            BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line)
+        };
+        child.kill().and_then(|()| child.wait()).and(read).unwrap();
+        let rest = line.strip_prefix(prefix).expect(&line);
+        let seed = rest.split([',', '.', '\n']).next().unwrap();
+        assert!(seeds.insert(seed.parse::<u64>().unwrap()), "{line}");
     }
 }
 

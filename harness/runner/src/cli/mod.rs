@@ -25,6 +25,7 @@ use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -261,8 +262,8 @@ struct ShrinkArgs {
 
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 struct ScenarioArgs {
-    /// Generate unspecified values from this seed. Required without --scenario, whose own seed,
-    /// or else 0, is the default.
+    /// Generate unspecified values from this seed. The default is the seed in --scenario, or else 0.
+    /// Without --scenario, a new run gets a random seed.
     #[arg(long)]
     seed: Option<u64>,
     /// Use this scenario file (TOML). Values that it does not set are generated from the seed.
@@ -273,7 +274,7 @@ struct ScenarioArgs {
     intensity: Option<u32>,
 }
 
-#[derive(Args, Debug, Default, PartialEq)]
+#[derive(Args, Clone, Debug, Default, PartialEq)]
 struct RunArgs {
     #[command(flatten)]
     source: ScenarioArgs,
@@ -294,9 +295,9 @@ struct RunArgs {
 #[derive(Args, Debug)]
 struct SweepArgs {
     /// Run these seeds: 0..100 is 0 to 99. The open range 0.. needs --budget, --minutes or
-    /// --stop-at-first.
+    /// --stop-at-first. With one of those, the default is an open range from a random seed.
     #[arg(long, value_name = "A..[B]", value_parser = parse_seeds)]
-    seeds: Seeds,
+    seeds: Option<Seeds>,
     /// Run this scenario file (TOML), or each file in this directory, with every seed.
     #[arg(long, value_name = "FILE|DIR")]
     scenario: Option<PathBuf>,
@@ -396,7 +397,16 @@ impl Simulator<'_> {
         open: Open<'_, S, O>,
     ) -> Result<u8, String> {
         let Some(command) = &cli.command else {
-            return run(&open(&cli.options, None)?, &cli.run, &cli.inspection);
+            let system = open(&cli.options, None)?;
+            let mut args = cli.run.clone();
+            if args.source.seed.is_none() && args.source.scenario.is_none() {
+                let seed = *args.source.seed.insert(random_seed());
+                // Text begins with the seed, but JSON is printed only if the run ends.
+                if args.json {
+                    print_error(&format!("seed       {seed}"));
+                }
+            }
+            return run(&system, &args, &cli.inspection);
         };
         if cli.run != RunArgs::default() || cli.inspection != S::Inspection::default() {
             return Err("the options of a subcommand must follow it (see --help)".into());
@@ -414,9 +424,6 @@ impl Simulator<'_> {
                 inspection,
             } => match &failure.dir {
                 Some(dir) => replay(&context.open(options, Some(dir))?, dir, inspection),
-                None if failure.source == ScenarioArgs::default() => {
-                    Err("specify DIR or --seed N (see --help)".into())
-                }
                 None => {
                     let args = RunArgs {
                         source: failure.source.clone(),
@@ -482,12 +489,12 @@ fn parse_error_line(text: &str) -> String {
 }
 
 impl ScenarioArgs {
-    /// Builds the scenario. Fails with `usage` if there is neither a seed nor a file.
-    fn load<S: System>(&self, system: &S, usage: &str) -> Result<Scenario<S::Settings>, String> {
+    /// Builds the scenario. Fails if there is neither a seed nor a file.
+    fn load<S: System>(&self, system: &S) -> Result<Scenario<S::Settings>, String> {
         let file = match &self.scenario {
             Some(path) => read_scenario(system, path)?,
             None if self.seed.is_some() => ScenarioFile::default(),
-            None => return Err(format!("specify {usage} (see --help)")),
+            None => return Err("specify a run directory DIR or --seed N (see --help)".into()),
         };
         let prefix = self.file_name().map_or(String::new(), |name| name + ": ");
         let scenario = file.resolve(system, self.seed, self.intensity);
@@ -504,7 +511,7 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> Res
     if is_inspected && args.json {
         return Err("--json prints only one object, and no log; remove one of the options".into());
     }
-    let scenario = args.source.load(system, "--seed N or --scenario FILE")?;
+    let scenario = args.source.load(system)?;
     let file = args.source.file_name();
     if let Some(dir) = &args.out {
         rundir::check_writable(dir)?;
@@ -646,7 +653,7 @@ pub fn timeline_of(system: &impl System, dir: &Path) -> Result<String, String> {
 }
 
 fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
-    let seeds = args.seeds;
+    let seeds = args.seeds.map_or_else(|| args.batch.random_seeds(), Ok)?;
     args.batch.share_start_time(system);
     let mut scenarios = Vec::new();
     let paths = args.scenario.as_deref().map(files_of).transpose()?;
@@ -670,6 +677,14 @@ fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
         intensity_permille: args.intensity,
         ..args.batch.prepare(command, seeds)?
     };
+    if args.seeds.is_none() {
+        let line = format!("seeds      {seeds}");
+        if args.batch.json {
+            print_error(&line);
+        } else {
+            outln!("{line}");
+        }
+    }
     report_batch(system, &args.batch, sweep::sweep(system, &options)?)
 }
 
@@ -692,6 +707,22 @@ impl BatchArgs {
             command.extend(self.stop_at_first.then_some(" --stop-at-first"));
         }
         command
+    }
+
+    /// Chooses the seeds of a sweep without `--seeds`.
+    fn random_seeds(&self) -> Result<Seeds, String> {
+        let why = if self.shard.1 > 1 {
+            "all shards need the same seeds"
+        } else if self.resume {
+            "--resume needs the seeds of the earlier sweep"
+        } else if self.has_limit() {
+            return Ok((random_seed(), None).into());
+        } else {
+            return Err(format!(
+                "specify --seeds A..B, or for random seeds {LIMITS}"
+            ));
+        };
+        Err(format!("{why}; specify them, such as --seeds 0.."))
     }
 
     fn has_limit(&self) -> bool {
@@ -884,7 +915,7 @@ impl FailureArgs {
                 name: short_name(dir),
             });
         }
-        let scenario = self.source.load(system, "DIR or --seed N")?;
+        let scenario = self.source.load(system)?;
         let file = self.source.file_name();
         Ok(FailingRun {
             recorded: None,
@@ -1047,6 +1078,12 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(files)
 }
 
+/// Returns a seed from the operating system's entropy. It has 32 bits, so that it is short, and exact
+/// in TOML and JSON.
+fn random_seed() -> u64 {
+    RandomState::new().hash_one(()) >> 32
+}
+
 fn default_jobs() -> usize {
     thread::available_parallelism().map_or(1, |n| n.get())
 }
@@ -1142,7 +1179,6 @@ mod tests {
         for args in [
             vec!["sim", "--sed", "3"],
             vec!["sim", "--seed", "x"],
-            vec!["sim", "sweep"],
             vec!["sim", "sweep", "--seeds", "9"],
             vec!["sim", "replay", "run", "--seed", "1"],
         ] {
