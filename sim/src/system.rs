@@ -107,8 +107,10 @@ impl Gamekeeper {
     {
         let make = move || {
             let client_main = make();
-            let client_main: ClientMain = Arc::new(move |task| Box::pin(client_main(task)));
-            client_main
+            ClientMain {
+                start: Arc::new(move |task| Box::pin(client_main(task))),
+                is_custom: true,
+            }
         };
         Gamekeeper {
             clients: Some(Arc::new(make)),
@@ -134,7 +136,10 @@ impl Gamekeeper {
     ) -> Run {
         let client_main: ClientMain = match &self.clients {
             Some(make) => make(),
-            None => Arc::new(|task| Box::pin(run_client(task))),
+            None => ClientMain {
+                start: Arc::new(|task| Box::pin(run_client(task))),
+                is_custom: false,
+            },
         };
         let checks = if self.is_unchecked {
             Vec::new()

@@ -30,9 +30,9 @@ const SEED_VARIABLE: &str = "SIM_SEED";
 ///
 /// # Panics
 ///
-/// Panics at the first run that is not valid, for example because a client has panicked. The message
-/// has the seed, the run's report, and the command that runs only that seed. Also panics if no run
-/// reaches all of the scenario's `probes`.
+/// Panics at the first run that is not valid, for example because a client has panicked or made no
+/// request. The message has the seed, the run's report, and the command that runs only that seed.
+/// Also panics if no run reaches all of the scenario's `probes`.
 #[track_caller]
 pub fn check<P, F>(
     scenario: &str,
@@ -133,5 +133,9 @@ fn save(system: &Gamekeeper, name: &str, scenario: &Scenario, run: &Run) -> Resu
     let timeline = cli::timeline_of(system, &dir)?;
     // Cargo runs a test in its package's directory, which need not be the user's.
     let dir = dir.canonicalize().unwrap_or(dir);
-    Ok(format!("run dir    {}\n{timeline}", dir.display()))
+    let mut text = format!("run dir    {}\n", dir.display());
+    if matches!(run.outcome.verdict, Verdict::Invalid { .. }) {
+        text += &format!("to shrink  {}\n", cli::advise_on_shrinking_a_test(&dir));
+    }
+    Ok(text + &timeline)
 }

@@ -12,8 +12,9 @@ use crate::model::client_history::ClientConnections;
 use crate::model::observation::{Fact, Observation};
 use crate::record::client_records::cite;
 use crate::scenario::Scenario;
+use crate::setup::config;
 use gamekeeper_checker::explain::{Budget, explain};
-use gamekeeper_checker::history::{self, Body, History, TxnKind};
+use gamekeeper_checker::history::{self, Body, History, Op, TxnKind};
 use gamekeeper_checker::{
     Options, Property, Verdict as CheckerVerdict, check, check_with_certificate, describe,
 };
@@ -204,6 +205,24 @@ fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     }
 }
 
+/// Returns the host number of a client that has at most opened and closed sessions. [`vacuous`] does
+/// not notice such a client, because the simulator's own writer and reader make requests too.
+pub fn find_idle_client(scenario: &Scenario, history: &History) -> Option<u32> {
+    let requests = history
+        .records
+        .iter()
+        .filter_map(|record| match &record.body {
+            Body::Invoke { session, op, .. } if !matches!(op, Op::Close) => Some(*session),
+            _ => None,
+        });
+    let sessions = BTreeSet::from_iter(requests);
+    let connections = ClientConnections::of(history).all.into_iter();
+    let busy = connections.filter(|it| sessions.contains(&it.session));
+    let addresses = BTreeSet::from_iter(busy.filter_map(|it| it.address));
+    let mut numbers = (0..).take(config::clients_of(scenario).len());
+    numbers.find(|number| !addresses.contains(&*config::client_ip(*number).to_string()))
+}
+
 fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Verdict {
     let mut records = vec![Evidence::from(&violation.reason)];
     let indices = violation.records.iter().map(|(index, _)| *index);
@@ -219,7 +238,6 @@ fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Ver
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_checker::history::Op;
     use gamekeeper_checker::history::Txn;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Executes a scenario in the simulated world and collects the result.
 
 use super::conductor::Conductor;
-use super::evaluate::{add_evaluations, verdict_of};
+use super::evaluate::{add_evaluations, find_idle_client, verdict_of};
 use super::hosts::{ClientMain, WorldBuilder};
 use crate::checks::check::Registration;
 use crate::checks::invariant::Invariant;
@@ -142,6 +142,13 @@ fn finished_run(builder: &WorldBuilder, conductor: &Conductor) -> Run {
         outcome.verdict = verdict_of(pipeline, &history, protocol_error.as_ref(), outcome);
         add_evaluations(outcome, pipeline.findings());
     });
+    if conductor.has_custom_clients
+        && outcome.verdict == Verdict::Valid
+        && let Some(number) = find_idle_client(&builder.scenario, &history)
+    {
+        let why = format!("the client on host c{number} made no request");
+        outcome.verdict = Verdict::Vacuous { why };
+    }
     outcome.checker_ns = cpu_ns().saturating_sub(before_ns);
     run
 }

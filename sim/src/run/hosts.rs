@@ -36,10 +36,15 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
+type ClientFuture = Pin<Box<dyn Future<Output = Stats> + Send>>;
+
 /// The code that each client runs, as a function of its task context.
-pub type ClientMain = Arc<
-    dyn Fn(ClientTask<SimRuntime>) -> Pin<Box<dyn Future<Output = Stats> + Send>> + Send + Sync,
->;
+#[derive(Clone)]
+pub struct ClientMain {
+    pub start: Arc<dyn Fn(ClientTask<SimRuntime>) -> ClientFuture + Send + Sync>,
+    /// Whether the code is the user's, instead of the scenario's workloads.
+    pub is_custom: bool,
+}
 
 /// The results of all clients that have finished.
 #[derive(Default)]
@@ -272,7 +277,7 @@ impl WorldBuilder {
             let recorder = self.recorder.with_address(config::client_ip(number));
             let stop = stop.clone();
             let results = results.clone();
-            let client_main = client_main.clone();
+            let client_main = client_main.start.clone();
             let boot = move |runtime: SimRuntime| {
                 let work = client_main(ClientTask {
                     rt: runtime,

@@ -1,6 +1,8 @@
 //! What a user sees when a test with `testing::check` fails.
 
-use gamekeeper_sim::testing::{Acl, CreateMode, Task, check};
+use gamekeeper_runner::{Keep, System};
+use gamekeeper_sim::scenario::ScenarioFile;
+use gamekeeper_sim::testing::{Acl, CreateMode, Task, check, simulator};
 use std::process::Command;
 use std::{env, thread};
 
@@ -46,6 +48,7 @@ fn failure_has_a_report_and_a_command_for_its_seed() {
         "no other owner",
         "SIM_SEED=3 cargo test",
         &filter,
+        "shrink --scenario",
         "before the violation",
     ] {
         assert!(text.contains(part), "{part}: {text}");
@@ -58,6 +61,44 @@ fn failure_has_a_report_and_a_command_for_its_seed() {
     }
     assert!(fail(Some("20")).contains("scenario   seed 20,"));
     assert!(fail(Some("many")).contains("SIM_SEED is `many`"));
+}
+
+/// Runs `SCENARIO` with clients that connect and close. Only the first also makes a request, and the
+/// second may never finish.
+fn verdict_with_second_client(is_stuck: bool) -> String {
+    let system = simulator(move || {
+        move |mut task: Task| async move {
+            let (client, _events) = task.connect();
+            client.ready().await;
+            if task.index == 0 {
+                client.exists("/", false).await.unwrap();
+            } else if is_stuck {
+                std::future::pending::<()>().await;
+            }
+            client.close().await.unwrap();
+        }
+    });
+    let file = ScenarioFile::parse(SCENARIO).unwrap();
+    let scenario = file.resolve(&system, Some(3), None).unwrap();
+    system.run(&scenario, Keep::Outcome).outcome.print("")
+}
+
+#[test]
+fn client_without_a_request_is_vacuous() {
+    let text = verdict_with_second_client(false);
+    assert!(
+        text.contains("vacuous: the client on host c1 made no request"),
+        "{text}"
+    );
+}
+
+#[test]
+fn stuck_client_is_not_named_after_a_workload() {
+    let text = verdict_with_second_client(true);
+    assert!(
+        text.contains("the client on host c1 did not finish"),
+        "{text}"
+    );
 }
 
 #[test]

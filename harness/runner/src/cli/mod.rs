@@ -18,7 +18,7 @@ use gamekeeper_reports::cli::{
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::{SHARDS_MAX, Seeds, recorded_start_time};
-use gamekeeper_reports::rundir::{Outcome, RunDir, Verdict, archive};
+use gamekeeper_reports::rundir::{Outcome, RunDir, SCENARIO, Verdict, archive};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
@@ -458,6 +458,13 @@ impl Simulator<'_> {
         if let Some(system) = outcome.system.as_mut().filter(|_| archive::is_archive(dir)) {
             system.path = dir.display().to_string();
         }
+        if outcome.binary == TEST_NAME && self.name != TEST_NAME {
+            let advice = advise_on_shrinking_a_test(dir);
+            return Err(format!(
+                "{}: this run needs the clients of its test; to replay it, use `{TEST_NAME}`; to shrink it, {advice}",
+                dir.display()
+            ));
+        }
         if outcome.binary != self.name {
             return Err(format!(
                 "{}: this run was not recorded by {}; use `{}`",
@@ -468,6 +475,14 @@ impl Simulator<'_> {
         }
         Ok(outcome)
     }
+}
+
+/// Explains how to shrink the run directory of a Rust test, which has no command line.
+pub fn advise_on_shrinking_a_test(dir: &Path) -> String {
+    let scenario = quoted(&dir.join(SCENARIO).to_string_lossy());
+    format!(
+        "call `testing::simulator(clients).main()` in a binary, and run that with `shrink --scenario {scenario}`"
+    )
 }
 
 fn usage_error(what: &str) -> ExitCode {

@@ -76,6 +76,7 @@ pub(super) struct Conductor {
     /// created.
     writer: Option<(HostId, String)>,
     client_results: Arc<Mutex<ClientResults>>,
+    pub(super) has_custom_clients: bool,
     has_timed_out: bool,
 }
 
@@ -131,6 +132,7 @@ impl Conductor {
             stop,
             writer: None,
             client_results,
+            has_custom_clients: client_main.is_custom,
             has_timed_out: false,
         }
     }
@@ -489,6 +491,9 @@ impl Conductor {
     fn unfinished(&self) -> Option<String> {
         let finished = &lock(&self.client_results).finished;
         let number = (0..self.clients.len()).find(|number| !finished.contains(number))?;
+        if self.has_custom_clients {
+            return Some(format!("the client on host c{number}"));
+        }
         let kind = config::clients_of(&self.scenario).get(number)?.spec.kind;
         Some(format!("the {} client on host c{number}", kind.name()))
     }
