@@ -3,7 +3,7 @@
 use crate::diff::Difference;
 use crate::lanes::Lanes;
 use crate::read::read;
-use crate::rundir::{RunDir, seconds};
+use crate::rundir::{RunDir, Verdict, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
@@ -35,6 +35,9 @@ pub struct RunArguments {
     /// Print one JSON object instead of text.
     #[arg(long, conflicts_with_all = ["from", "to", "server"])]
     json: bool,
+    /// Print the elections, clients and latencies of a valid run too.
+    #[arg(long, conflicts_with = "json")]
+    verbose: bool,
 }
 
 /// Parses seconds with at most nine decimals into nanoseconds.
@@ -122,6 +125,9 @@ impl RunArguments {
             }
             (None, None) if self.json => {
                 serde_json::to_string(&summary).map_err(|error| error.to_string())? + "\n"
+            }
+            (None, None) if run.outcome.verdict == Verdict::Valid && !self.verbose => {
+                summary.brief()
             }
             (None, None) => summary.text(),
         };

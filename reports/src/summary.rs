@@ -3,7 +3,7 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Evidence, Outcome, counts, seconds};
+use crate::rundir::{Evidence, Outcome, counts, counts_in_rows, seconds};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use strum::VariantArray;
 
 /// Width of a server's timeline in the text.
-const STRIP_CHARS: u64 = 72;
+const STRIP_CHARS: u64 = 70;
 
 const TIMELINE_HEADING: &str = "\nbefore the violation (times in seconds; sN is a server and \
                                 process N a client; ! marks events cited by the verdict)\n";
@@ -113,8 +113,17 @@ impl Summary {
         self.facts() + &self.timeline_text()
     }
 
+    /// Formats the totals and the servers' states, which fit a terminal.
+    pub fn brief(&self) -> String {
+        self.describe(true) + "see also    --verbose, for elections, clients and latencies\n"
+    }
+
     /// Formats everything except the timeline.
     pub fn facts(&self) -> String {
+        self.describe(false)
+    }
+
+    fn describe(&self, is_brief: bool) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: String| {
             if !text.is_empty() {
@@ -138,10 +147,17 @@ impl Summary {
             line("system", printable(&system.to_string()));
         }
         line("cluster", self.cluster.clone());
-        line("timing", self.timing.clone());
-        line("workloads", printable(&self.traffic));
+        if !is_brief {
+            line("timing", self.timing.clone());
+            line("workloads", printable(&self.traffic));
+        }
         line("duration", seconds(outcome.virtual_ns) + " of virtual time");
         line("totals", outcome.totals());
+        if is_brief {
+            line("faults", printable(&counts_in_rows(&outcome.faults, 2)));
+            self.print_servers(&mut out, true);
+            return out;
+        }
         line("faults", printable(&counts(&outcome.faults)));
         if !outcome.actions.is_empty() {
             line("operator", printable(&counts(&outcome.actions)));
@@ -153,7 +169,7 @@ impl Summary {
         if !self.clients.is_empty() {
             line("operations", outcome.ops.to_string());
         }
-        self.print_servers(&mut out);
+        self.print_servers(&mut out, false);
         if !self.elections.is_empty() {
             self.print_elections(&mut out);
         }
@@ -203,7 +219,7 @@ impl Summary {
         format!("{:<width$}", names.server_label(id))
     }
 
-    fn print_servers(&self, out: &mut String) {
+    fn print_servers(&self, out: &mut String, is_brief: bool) {
         let states: &[State] = match self.outcome.system {
             Some(_) => &[State::Down, State::Running, State::Leading],
             None => State::VARIANTS,
@@ -224,7 +240,9 @@ impl Summary {
                 })
                 .collect();
             *out += &format!("  {} |{}|\n", self.padded_label(server.id, 4), server.strip);
-            *out += &format!("       {processes}{observer}: {}\n", states.join(", "));
+            if !is_brief {
+                *out += &format!("       {processes}{observer}: {}\n", states.join(", "));
+            }
         }
     }
 
@@ -515,10 +533,10 @@ mod tests {
             ..Span::open(from, state, None, None)
         };
         let spans = [
-            span(State::Down, 0, 36_400),
-            span(State::Leading, 36_400, 72_000),
+            span(State::Down, 0, 35_400),
+            span(State::Leading, 35_400, 70_000),
         ];
-        let strip = strip(&spans, 72_000);
-        assert_eq!(strip, format!("{}{}", ".".repeat(36), "L".repeat(36)));
+        let strip = strip(&spans, 70_000);
+        assert_eq!(strip, format!("{}{}", ".".repeat(35), "L".repeat(35)));
     }
 }

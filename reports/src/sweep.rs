@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 const KEPT_PER_SIGNATURE: usize = 5;
 const SEEDS_LISTED: usize = 8;
 const SHARDS_LISTED: usize = 8;
+const SCENARIOS_LISTED: usize = 3;
 const EMPTY_FILE: &str =
     "has no complete line, as after a full disk; run its sweep again, or delete the file";
 const ALWAYS_FAILS: &str = "every seed and a run without breakpoints fail in this way, so no schedule \
@@ -720,23 +721,9 @@ pub fn merge(
     }
 }
 
+/// The text has totals instead of long lists, which are on the page and in the JSON.
 impl fmt::Display for SweepSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.print(f, SweepSummary::print_lists)
-    }
-}
-
-impl SweepSummary {
-    /// Formats the summary with totals instead of long lists.
-    pub fn brief(&self) -> impl fmt::Display {
-        fmt::from_fn(|f| self.print(f, SweepSummary::print_totals))
-    }
-
-    fn print(
-        &self,
-        f: &mut fmt::Formatter<'_>,
-        print_counts: fn(&Self, &mut fmt::Formatter<'_>) -> fmt::Result,
-    ) -> fmt::Result {
         writeln!(f, "runs       {}: {}", self.runs, counts(&self.verdicts))?;
         if !self.not_run.is_empty() {
             let missing = match self.not_run.values().copied().sum::<Option<u64>>() {
@@ -755,7 +742,17 @@ impl SweepSummary {
                 writeln!(f, "           and {} more shards", more + 1)?;
             }
         }
-        for (file, probes) in &self.required_probes {
+        let files = self.required_probes.len();
+        let mut listed = Vec::from_iter(&self.required_probes);
+        if files > SCENARIOS_LISTED {
+            listed.retain(|(_, probes)| probes.complete_runs == 0);
+            let reached = files - listed.len();
+            writeln!(
+                f,
+                "scenarios  {reached} of {files} reached all their probes in some run"
+            )?;
+        }
+        for (file, probes) in listed {
             writeln!(f, "scenario   {file}: {probes}")?;
         }
         for gap in self.other_gaps() {
@@ -765,7 +762,7 @@ impl SweepSummary {
         // Coverage is printed only if there is no new failure. `--json` always includes it.
         if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
-            print_counts(self, f)?;
+            self.print_totals(f)?;
             for name in self.checks.unmet_assertions() {
                 writeln!(f, "never held {name}")?;
             }
@@ -877,7 +874,7 @@ impl SweepSummary {
             writeln!(f, "probes     {}", counts_or_total(&self.probes))?;
         }
         self.print_evaluated(f)?;
-        writeln!(f, "see also   `merge` or --html, for the full lists")
+        writeln!(f, "see also   --html DIR or --json, for the full lists")
     }
 
     fn print_evaluated(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -890,42 +887,6 @@ impl SweepSummary {
             f,
             "properties {evaluated} evaluated, {never} never evaluated"
         )
-    }
-
-    fn print_lists(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "faults     {}", counts(&self.faults))?;
-        writeln!(f, "skipped    {}", counts(&self.skipped))?;
-        if self.operated_runs > 0 {
-            let runs = self.operated_runs;
-            let kinds = counts(&self.actions);
-            writeln!(f, "operator   {runs} of {} runs: {kinds}", self.runs)?;
-        }
-        if !self.armed_ns.is_empty() {
-            let percent_ns = (self.virtual_ns / 100).max(1);
-            let share = |(check, ns): (&String, &u64)| format!("{check} {} %", ns / percent_ns);
-            let shares: Vec<String> = self.armed_ns.iter().map(share).collect();
-            writeln!(f, "armed      {}", shares.join(", "))?;
-        }
-        if !self.exemptions.is_empty() {
-            writeln!(f, "exempted   {}", counts(&self.exemptions))?;
-        }
-        if !self.probes.is_empty() {
-            writeln!(f, "probes     {}", counts(&self.probes))?;
-        }
-        self.print_evaluated(f)?;
-        let never_evaluated = self.checks.never_evaluated();
-        if !never_evaluated.is_empty() {
-            writeln!(f, "missed     properties: {}", never_evaluated.join(", "))?;
-        }
-        if !self.probes_not_reached.is_empty() {
-            let names = self.probes_not_reached.join(", ");
-            writeln!(f, "missed     probes: {names}")?;
-        }
-        if !self.messages_not_delivered.is_empty() {
-            let names = self.messages_not_delivered.join(", ");
-            writeln!(f, "missed     messages: {names}")?;
-        }
-        Ok(())
     }
 
     pub fn speed(&self) -> String {
@@ -1025,6 +986,22 @@ mod tests {
         assert_eq!((whole.exit_code(), whole.commands.len()), (0, 1));
         assert!(junit(&whole).contains("failures=\"0\""));
         assert_eq!(write((1, 3), true, &[1]).not_run.len(), 2);
+    }
+
+    #[test]
+    fn many_scenario_files_are_listed_only_if_they_miss_their_probes() {
+        let runs = (1..10).map(|seed| {
+            let mut run = run(seed, Verdict::Valid);
+            run.scenario = Some(format!("{seed}.toml"));
+            run.outcome.required_probes = vec!["rare".into()];
+            run.outcome
+                .probes
+                .extend((seed != 5).then(|| ("rare".into(), 1)));
+            run
+        });
+        let text = summary(runs.collect()).to_string();
+        assert!(text.contains("scenarios  8 of 9") && text.contains("scenario   5.toml"));
+        assert_eq!(text.matches("scenario   ").count(), 1, "{text}");
     }
 
     #[test]

@@ -40,8 +40,8 @@ pub use evidence::{Citation, Evidence, Source};
 pub use identity::{Check, Identity, Symptom, Wording, normalize};
 pub use names::MachineNames;
 pub use outcome::{
-    Evaluations, ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, cpu_shares,
-    ratio, seconds,
+    Evaluations, ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, counts_in_rows,
+    cpu_shares, ratio, seconds,
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};

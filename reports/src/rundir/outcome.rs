@@ -452,15 +452,19 @@ impl Outcome {
             line("system", &system.to_string());
         }
         line("totals", &self.totals());
-        line("faults", &counts(&self.faults));
+        let list = |of, rows| match self.verdict {
+            Verdict::Valid => counts_in_rows(of, rows),
+            _ => counts(of),
+        };
+        line("faults", &list(&self.faults, 3));
         if !self.triggers.is_empty() {
             line("triggers", &trigger::describe(&self.triggers));
         }
         if !self.actions.is_empty() {
-            line("operator", &counts(&self.actions));
+            line("operator", &list(&self.actions, 2));
         }
         if !self.skipped.is_empty() {
-            line("skipped", &counts(&self.skipped));
+            line("skipped", &list(&self.skipped, 2));
         }
         // Not every system counts operations.
         if self.ops != Ops::default() {
@@ -540,9 +544,35 @@ pub fn counts(of: &BTreeMap<String, u64>) -> String {
     parts.join(", ")
 }
 
+/// Like [`counts`], but omits the last entries if a labelled line would exceed `rows` of a terminal.
+pub fn counts_in_rows(of: &BTreeMap<String, u64>, rows: usize) -> String {
+    const COLUMNS: usize = 80;
+    const LABEL_COLUMNS: usize = 12;
+    let mut shown = of.clone();
+    let mut text = counts(of);
+    while LABEL_COLUMNS + text.len() >= rows * COLUMNS && shown.len() > 1 {
+        shown.pop_last();
+        text = format!("{}, and {} more", counts(&shown), of.len() - shown.len());
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_valid_run_has_abridged_lists() {
+        let mut outcome = Outcome::new(7);
+        outcome.verdict = Verdict::Valid;
+        outcome.faults = (10..99).map(|it| (format!("kind-{it}"), 1)).collect();
+        outcome.skipped = outcome.faults.clone();
+        let text = outcome.print("");
+        assert!(text.lines().all(|line| line.len() < 240), "{text}");
+        assert!(text.contains("kind-10 1, ") && text.contains(" more\n"));
+        outcome.verdict = Verdict::invalid("P5", Vec::new());
+        assert!(outcome.print("").contains("kind-98 1\n"));
+    }
 
     #[test]
     fn outcome_round_trips_as_one_json_object() {

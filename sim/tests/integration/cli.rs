@@ -397,10 +397,25 @@ fn command_without_a_seed_prints_a_random_one_first() {
 }
 
 #[test]
-fn valid_sweep_prints_about_ten_rows() {
-    let text = print_short(&["sweep", "--seeds", "1..2"]);
-    let rows: usize = text.lines().map(|it| it.len().div_ceil(80)).sum();
-    assert!(rows <= 12 && text.contains(" missed"), "{text}");
+fn valid_results_fit_a_terminal() {
+    let dir = TempDir::new().unwrap();
+    write_in(&dir, "short.toml", SHORT);
+    for (command, rows_max) in [
+        ("--seed 1 --scenario short.toml --out run", 20),
+        ("replay run", 20),
+        ("report run", 20),
+        ("sweep --seeds 1..2 --scenario short.toml", 12),
+        ("merge runs", 12),
+        ("diff runs runs", 16),
+    ] {
+        let output = sim_in(dir.path(), &Vec::from_iter(command.split(' ')));
+        assert_eq!(output.status.code(), Some(0), "{command}: {output:?}");
+        let text = String::from_utf8(output.stdout).unwrap();
+        let rows: usize = text.lines().map(|it| it.len().div_ceil(80).max(1)).sum();
+        assert!(rows <= rows_max, "{command}: {rows} rows:\n{text}");
+    }
+    let verbose = sim_in(dir.path(), &["report", "run", "--verbose"]).stdout;
+    assert!(String::from_utf8_lossy(&verbose).contains("p99"));
 }
 
 #[test]

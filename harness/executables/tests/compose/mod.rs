@@ -653,10 +653,10 @@ fn antithesis_setup_has_kills_only_on_request_and_honours_exclusions() {
     }}));
     let sweep = "--system compose.yaml sweep --seeds 0..13";
     let has_kills = |results: &str| {
-        project
-            .expect(&format!("merge {results}"), 0, "faults")
-            .lines()
-            .any(|it| it.starts_with("faults") && it.contains("kill"))
+        let printed = project.expect(&format!("merge {results} --json"), 0, "faults");
+        let summary: Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+        let faults = summary["faults"].as_object().unwrap();
+        faults.keys().any(|kind| kind.contains("kill"))
     };
     project.expect(sweep, 0, "kills and disk faults were off");
     assert!(!has_kills("runs"));

@@ -781,7 +781,7 @@ pub fn report_batch(
     if args.json {
         outln!("{}", summary.to_json())
     } else {
-        out!("{}", summary.brief())
+        out!("{summary}")
     }
     let code = summary.exit_code();
     if let Some(dir) = &args.html {
@@ -825,7 +825,11 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
 
 fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
     let recorded = rundir::read(system, dir)?;
-    outln!("{}", recorded.scenario);
+    if recorded.outcome.verdict == Verdict::Valid {
+        outln!("{}", recorded.scenario.headline());
+    } else {
+        outln!("{}", recorded.scenario);
+    }
     let inspect = || system.inspect(&recorded.scenario, inspection);
     let run = if *inspection == S::Inspection::default() {
         progress::show(system, inspect)?
