@@ -3,7 +3,7 @@
 use crate::diff::Difference;
 use crate::lanes::Lanes;
 use crate::read::read;
-use crate::rundir::{RunDir, Verdict, seconds};
+use crate::rundir::{Error, RunDir, Verdict, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Args, Debug)]
 pub struct RunArguments {
-    /// The run directory.
+    /// The run directory, such as runs/seed-7, which a failing run or --out writes.
     pub dir: PathBuf,
     /// Write an HTML page with a latency plot and a diagram of servers, clients and messages.
     #[arg(long, visible_alias = "html", value_name = "FILE")]
@@ -51,7 +51,7 @@ pub fn time(text: &str) -> Result<u64, String> {
             .checked_mul(1_000_000_000)?
             .checked_add(part)
     };
-    nanoseconds().ok_or_else(|| format!("`{text}` is not a time in seconds"))
+    nanoseconds().ok_or_else(|| format!("`{text}` is not a time in seconds, such as 14 or 14.25"))
 }
 
 impl RunArguments {
@@ -64,9 +64,12 @@ impl RunArguments {
     fn check(&self, lanes: &Lanes) -> Result<(), String> {
         let begins = self.at.or(self.from).unwrap_or(0);
         if begins > lanes.end {
-            Err(format!("the run ended at {}", seconds(lanes.end)))
+            Err(format!(
+                "the run ended at {}; specify an earlier time",
+                seconds(lanes.end)
+            ))
         } else if self.to.is_some_and(|to| to < begins) {
-            Err("--to is before --from".into())
+            Err("--to is before --from; swap them".into())
         } else {
             Ok(())
         }
@@ -107,7 +110,7 @@ impl RunArguments {
         let summary = Summary::of(&run, &lanes);
         if let Some(file) = &self.out {
             let page = html::page(&run, &lanes, &summary);
-            fs::write(file, page).map_err(|error| format!("{}: {error}", file.display()))?;
+            fs::write(file, page).map_err(|error| Error::output_file(file, error))?;
             print_error(&format!("page       {}", file.display()));
         }
         let text = match (self.at, self.window()) {
@@ -137,7 +140,7 @@ impl RunArguments {
 
 #[derive(Args, Debug)]
 pub struct MergeArguments {
-    /// The results of `sweep`. Directories are searched recursively.
+    /// The results of `sweep`: its --out directory, or files in it. Directories are searched recursively.
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
     /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
@@ -169,7 +172,7 @@ impl MergeArguments {
     /// Prints the summary of the sweeps, and returns its exit code.
     pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
         if let Some(dir) = &self.out {
-            output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+            output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
         }
         let mut summary = merge(&self.paths, |_, _| ())?;
         let known = self.known.as_deref().map(nightly::listed).transpose()?;

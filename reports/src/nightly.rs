@@ -70,7 +70,7 @@ pub fn record(path: &Path, run: NightlyRun) -> Result<Vec<NightlyRun>, Error> {
         serde_json::from_str(line).map_err(|_| Error::Line {
             path: path.to_path_buf(),
             line: at + 1,
-            reason: "not written by `merge --history`".into(),
+            reason: "not written by `merge --history`; expected such a file, or a new one".into(),
         })
     };
     let lines = text
@@ -107,7 +107,7 @@ pub fn listed(path: &Path) -> Result<Vec<String>, Error> {
 fn read_or_empty(path: &Path) -> Result<String, Error> {
     match fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-        text => text.map_err(|error| Error::file(path, error)),
+        text => text.map_err(|error| Error::file(path, format!("{error}; expected a text file"))),
     }
 }
 

@@ -284,7 +284,7 @@ impl Results {
             line: 0,
             bytes: 0,
         };
-        let reason = "not a results file of `sweep`, or written by another version";
+        let reason = "not a results file of this version of `sweep`; expected a results*.jsonl or its directory";
         let Some(sweep) = lines
             .parse::<Sweep>()
             .map_err(|_| Error::file(path, reason))?
@@ -363,7 +363,7 @@ impl ResultsWriter {
         resume: bool,
         known: impl FnMut(SweepRun) -> Result<(), String>,
     ) -> Result<ResultsWriter, Error> {
-        output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
+        output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
         let path = results_path(dir, sweep.shard);
         let file_error = |error: std::io::Error| Error::file(&path, error);
         let mut options = OpenOptions::new();

@@ -604,16 +604,19 @@ fn median(of: &mut [u64]) -> u64 {
 
 /// Returns the results files in `paths`. Directories are searched recursively.
 pub fn find(paths: &[impl AsRef<Path>]) -> Result<Vec<PathBuf>, Error> {
+    const EXPECTED: &str = "expected the --out directory of a sweep, or a results*.jsonl in it";
     let mut found = Vec::new();
     for path in paths.iter().map(AsRef::as_ref) {
         let before = found.len();
         if path.is_dir() {
             search(path, &mut found)?
+        } else if let Err(error) = path.metadata() {
+            return Err(Error::file(path, format!("{error}; {EXPECTED}")));
         } else {
             found.push(path.to_path_buf())
         }
         if found.len() == before {
-            let reason = "has no results of `sweep` (files named results*.jsonl)";
+            let reason = format!("has no results of `sweep`; {EXPECTED}");
             return Err(Error::file(path, reason));
         }
     }

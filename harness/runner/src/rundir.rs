@@ -55,7 +55,7 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
 /// Creates the directory if it is missing, and checks that a run can be written there without
 /// overwriting unrelated files. This reports a bad path before the run starts.
 pub fn check_writable(dir: &Path) -> Result<(), Error> {
-    output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
+    output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
     if RunDir::open(dir).and_then(|dir| dir.outcome()).is_err()
         && let Some(name) = FILES.iter().find(|name| dir.join(name).exists())
     {
@@ -67,7 +67,7 @@ pub fn check_writable(dir: &Path) -> Result<(), Error> {
     let path = dir.join(WRITE_PROBE);
     fs::write(&path, b"")
         .and_then(|()| fs::remove_file(&path))
-        .map_err(|error| Error::file(&path, error))
+        .map_err(|error| Error::output_dir(dir, error))
 }
 
 /// Chooses the directory for a failing run: `name` under `out`, with a numeric suffix if that

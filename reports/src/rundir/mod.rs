@@ -106,6 +106,16 @@ impl Error {
             reason: one_line(&reason.to_string()),
         }
     }
+
+    /// Describes a directory that the user has chosen for output, and that cannot be created.
+    pub fn output_dir(path: &Path, error: std::io::Error) -> Error {
+        Error::file(path, format!("{error}; expected a writable directory"))
+    }
+
+    /// Describes a file that the user has chosen for output, and that cannot be written.
+    pub fn output_file(path: &Path, error: std::io::Error) -> Error {
+        Error::file(path, format!("{error}; expected a writable file"))
+    }
 }
 
 impl From<Error> for String {
@@ -129,9 +139,17 @@ impl RunDir {
             path: path.into(),
             packed: packed.transpose()?,
         };
-        if !path.join(VERSION_FILE).exists() && path.is_dir() {
-            let reason = "is not a complete run directory, because it has no file `version`; for the results of a sweep, use `merge`";
-            return Err(Error::file(path, reason));
+        if dir.packed.is_none() && !path.join(VERSION_FILE).exists() {
+            let found = match fs::metadata(path) {
+                Ok(found) if found.is_dir() => {
+                    "has no file `version` (for the results of a sweep, use `merge`)".into()
+                }
+                Ok(_) => "is a file".into(),
+                Err(error) => error.to_string(),
+            };
+            let expected =
+                "a run directory such as runs/seed-7, which a failing run or --out writes";
+            return Err(Error::file(path, format!("{found}; expected {expected}")));
         }
         let file = dir.file(VERSION_FILE)?;
         let found = String::from_utf8_lossy(&file.bytes);

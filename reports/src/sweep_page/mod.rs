@@ -42,7 +42,7 @@ pub fn write(
     summary: &SweepSummary,
     interpreter: &dyn Interpreter,
 ) -> Result<PathBuf, Error> {
-    output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
+    output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
     let index = dir.join(INDEX);
     let pages: Vec<PathBuf> = (1..=summary.failures.len())
         .map(|number| dir.join(page_name(number)))

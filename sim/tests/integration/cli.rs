@@ -77,6 +77,36 @@ fn usage_error_is_exit_code_2_and_one_line() {
 }
 
 #[test]
+fn wrong_argument_says_what_was_expected() {
+    let run = "expected a run directory";
+    let results = "expected the --out directory of a sweep";
+    for (command, expected) in [
+        ("42", "expected sweep, replay"),
+        ("--seed many", "whole number from 0"),
+        ("--seed -1", "whole number from 0"),
+        ("--seed 1 --out /dev/null", "expected a writable directory"),
+        ("sweep 0..9", "expected --seeds,"),
+        ("sweep --seeds", "0..100"),
+        ("sweep --minutes 10m", "whole number from 1"),
+        ("sweep --seeds 0..1 --html /dev/null", "writable directory"),
+        ("replay /nowhere", run),
+        ("shrink /dev/null", run),
+        ("shrink --seed 1 --runs x", "whole number from 1"),
+        ("amplify /nowhere", run),
+        ("amplify --seed 1 --jobs 0", "whole number from 1"),
+        ("report", "The run directory"),
+        ("report /nowhere", run),
+        ("report run --at noon", "such as 14"),
+        ("merge", "The results of `sweep`"),
+        ("merge /nowhere", results),
+        ("diff /nowhere", "the later sweep"),
+        ("diff /nowhere /nowhere", results),
+    ] {
+        fails_with(&Vec::from_iter(command.split(' ')), expected);
+    }
+}
+
+#[test]
 fn input_for_executables_points_to_sim_exec() {
     let temp = TempDir::new().unwrap();
     let system = write_in(&temp, "system.toml", "[[server]]\ncommand = 'true'");

@@ -1,6 +1,6 @@
 //! The subcommand `amplify`.
 
-use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, parse_budget, put};
+use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, number_in, parse_budget, put};
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
 use crate::{System, sweep};
@@ -28,7 +28,7 @@ pub(super) struct AmplifyArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_budget, default_value = "5m")]
     budget: Duration,
     /// Execute this many runs in parallel (default: the number of CPUs).
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    #[arg(long, value_parser = number_in(1..=1024))]
     jobs: Option<u64>,
 }
 

@@ -11,21 +11,24 @@ use crate::scenario::{
 use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
 use crate::{Keep, Run, System, progress};
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::{
     DiffArguments, MergeArguments, RunArguments, check_output, print, print_error, write_sweep_page,
 };
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::{SHARDS_MAX, Seeds, recorded_start_time};
-use gamekeeper_reports::rundir::{Outcome, RunDir, SCENARIO, Verdict, archive};
+use gamekeeper_reports::rundir::{Error, Outcome, RunDir, SCENARIO, Verdict, archive};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
 use indicatif::{ProgressBar, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
+use std::ffi::OsString;
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -256,7 +259,7 @@ struct ShrinkArgs {
     budget: Option<Duration>,
     /// Stop after this many runs (default without --budget: 500). Unlike a budget, this is
     /// reproducible.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    #[arg(long, value_parser = number_in(1..=1_000_000))]
     runs: Option<u64>,
 }
 
@@ -264,7 +267,7 @@ struct ShrinkArgs {
 struct ScenarioArgs {
     /// Generate unspecified values from this seed. The default is the seed in --scenario, or else 0.
     /// Without --scenario, a new run gets a random seed.
-    #[arg(long)]
+    #[arg(long, value_parser = number_in(0..=u64::MAX))]
     seed: Option<u64>,
     /// Use this scenario file (TOML). Values that it does not set are generated from the seed.
     #[arg(long, value_name = "FILE")]
@@ -315,7 +318,7 @@ pub struct BatchArgs {
     #[arg(long, value_name = "I/N", value_parser = parse_shard, default_value = "0/1", hide_default_value = true)]
     shard: (u64, u64),
     /// Execute this many runs in parallel (default: the number of CPUs).
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    #[arg(long, value_parser = number_in(1..=1024))]
     jobs: Option<u64>,
     /// Skip the runs that are already in the results file. The seeds or the budget may grow. Fails if a
     /// file that those runs have read has changed.
@@ -327,7 +330,7 @@ pub struct BatchArgs {
     pub budget: Option<Duration>,
     /// Start no new run after this many minutes of wall-clock time, as in a CI job with a timeout.
     /// With --resume, the time begins again.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(long, value_parser = number_in(1..=100_000))]
     minutes: Option<u64>,
     /// Start no new run after the first violation.
     #[arg(long)]
@@ -357,7 +360,9 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
         .after_help(format!("Examples:\n{}\n\n{EXIT_CODES}", simulator.examples))
         .mut_subcommand("report", |report| {
             report.mut_arg("at", |at| at.hide(!simulator.reports_states))
-        });
+        })
+        .mut_args(accept_negative_numbers)
+        .mut_subcommands(|it| it.mut_args(accept_negative_numbers));
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
     let name = parsed.as_ref().ok().and_then(|it| it.subcommand_name());
     if let Some(subcommand) = name.and_then(|name| command.find_subcommand(name)) {
@@ -367,11 +372,17 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
         Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => check_output(error.print()).map(|()| 0),
-        Err(error) => Err(parse_error_line(&error.to_string())),
+        Err(error) => Err(parse_error_line(&error, &command, std::env::args_os())),
     };
     let printed = OUTPUT_ERROR.get().cloned().map_or(Ok(()), Err);
     let done = done.and_then(|code| verdict_or_error(code, printed));
     done.map_or_else(|what| usage_error(&what), ExitCode::from)
+}
+
+/// Passes a value such as `-1` to the option's parser, whose error says what it expects.
+fn accept_negative_numbers(arg: Arg) -> Arg {
+    let has_value = arg.get_action().takes_values() && !arg.is_positional();
+    arg.allow_negative_numbers(has_value)
 }
 
 /// Prints the current name of each flag that the command line spells with a hidden alias.
@@ -490,8 +501,18 @@ fn usage_error(what: &str) -> ExitCode {
     ExitCode::from(EXIT_USAGE)
 }
 
-/// Formats the parser's error message as one line, without the usage text.
-fn parse_error_line(text: &str) -> String {
+/// Formats the parser's error about the command line `words` as one line. What the command expects
+/// replaces the usage text.
+fn parse_error_line(
+    error: &clap::Error,
+    root: &clap::Command,
+    words: impl Iterator<Item = OsString>,
+) -> String {
+    let mut root = root.clone();
+    root.build();
+    let mut subcommands = words.skip(1).filter_map(|word| root.find_subcommand(word));
+    let expected = describe_expected(error, subcommands.next().unwrap_or(&root));
+    let text = error.to_string();
     let error_lines: Vec<&str> = text
         .lines()
         .map(str::trim)
@@ -500,7 +521,38 @@ fn parse_error_line(text: &str) -> String {
         .collect();
     let joined = error_lines.join(" ").replace(" tip: ", "; ");
     let message = joined.strip_prefix("error: ").unwrap_or(&joined);
-    format!("{message} (see --help)")
+    let expected = expected.map_or(String::new(), |it| format!("; {it}"));
+    format!("{message}{expected} (see --help)")
+}
+
+/// Lists what `command` accepts instead of an unknown word, or describes its missing argument.
+fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<String> {
+    let mut args = command.get_arguments().filter(|it| !it.is_hide_set());
+    let suggestions = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand];
+    match error.kind() {
+        _ if suggestions.iter().any(|it| error.get(*it).is_some()) => None,
+        ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand => {
+            let name = |arg: &Arg| {
+                arg.get_long()
+                    .map_or(arg.to_string(), |it| format!("--{it}"))
+            };
+            let subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let names = subcommands
+                .map(|it| it.get_name().into())
+                .chain(args.map(name));
+            let names = names.filter(|it| !matches!(it.as_str(), "help" | "--help" | "--version"));
+            Some(format!("expected {}", Vec::from_iter(names).join(", ")))
+        }
+        ErrorKind::MissingRequiredArgument | ErrorKind::InvalidValue => {
+            let name = match error.get(ContextKind::InvalidArg)? {
+                ContextValue::Strings(names) => names.first()?.clone(),
+                name => name.to_string(),
+            };
+            let help = args.find(|it| it.to_string() == name)?.get_help()?;
+            Some(format!("{name}: {help}"))
+        }
+        _ => None,
+    }
 }
 
 impl ScenarioArgs {
@@ -751,8 +803,8 @@ impl BatchArgs {
             return Err(format!("--seeds {seeds} has no end; specify {LIMITS}"));
         }
         // Marking an existing directory changes listings, so it must precede the runs.
-        if let Some(dir) = self.html.as_ref().filter(|dir| dir.is_dir()) {
-            output::create_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+        if let Some(dir) = self.html.as_ref().filter(|dir| dir.exists()) {
+            output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
         }
         Ok(SweepOptions {
             command,
@@ -990,7 +1042,7 @@ fn shrink_to<S: System>(
     origin: &str,
     limit: Limit,
 ) -> Result<(), String> {
-    let named = |e: std::io::Error| format!("{}: {e}", out.display());
+    let named = |error| String::from(Error::output_file(out, error));
     output::create_parents(out).map_err(named)?;
     let keep = |text: &str| fs::write(out, text).map_err(named);
     // Check that `out` is writable without truncating it, because it may be the file from which the
@@ -1107,6 +1159,20 @@ fn default_jobs() -> usize {
     thread::available_parallelism().map_or(1, |n| n.get())
 }
 
+/// Returns a parser of the whole numbers in `range`.
+fn number_in(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    move |text| {
+        let number = text.parse().ok().filter(|it| range.contains(it));
+        number.ok_or_else(|| {
+            format!(
+                "use a whole number from {} to {}",
+                range.start(),
+                range.end()
+            )
+        })
+    }
+}
+
 /// Parses a decimal number to thousandths without floating point, which could differ between
 /// machines.
 fn parse_intensity(text: &str) -> Result<u32, String> {
@@ -1203,7 +1269,8 @@ mod tests {
         ] {
             let error = Cli::<(), (), ()>::try_parse_from(&args).unwrap_err();
             assert_eq!(error.exit_code(), 2, "{args:?}");
-            let line = parse_error_line(&error.to_string());
+            let words = args.iter().map(OsString::from);
+            let line = parse_error_line(&error, &Cli::<(), (), ()>::command(), words);
             assert!(!line.contains('\n') && line.len() > 20, "{line}");
         }
     }
