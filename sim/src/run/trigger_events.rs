@@ -4,7 +4,7 @@ use super::commands::{Commands, Signal};
 use crate::model::cluster::ClusterModel;
 use crate::model::disk::file_of;
 use crate::model::source::EventSource;
-use crate::scenario::{Change, EventKind, FileKind, MessageKind, Scenario};
+use crate::scenario::{Change, EventKind, FileKind, MessageKind, Scenario, Stage};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{DiskOp, Event, LinkId, ServerId};
 use gamekeeper_core::server::{Input, Output};
@@ -55,8 +55,12 @@ impl TriggerEvents {
             self.observe(by, EventKind::Sent(kind), other_end(by, *link, model));
         } else if let Output::Disk(request) = output {
             let file = FileKind::of(file_of(&request.op));
-            let kind = EventKind::Disk(operation_of(&request.op), file);
-            self.observe(by, kind, chosen_leader(by, model));
+            let operation = operation_of(&request.op);
+            let peer = chosen_leader(by, model);
+            self.observe(by, EventKind::Disk(operation, file), peer);
+            if let Some(stage) = stage_of(model.server(by.server).role()) {
+                self.observe(by, EventKind::EarlyDisk(stage, operation, file), peer);
+            }
         }
     }
 
@@ -106,6 +110,19 @@ fn chosen_leader(by: EventSource, model: &ClusterModel) -> Option<ServerId> {
         | Role::Following { leader, .. }
         | Role::Observing { leader, .. } => (leader != by.server).then_some(leader),
         Role::Recovering | Role::Looking | Role::Leading { .. } | Role::Halted => None,
+    }
+}
+
+/// `role` is `None` until the process has reported one.
+fn stage_of(role: Option<Role>) -> Option<Stage> {
+    match role.unwrap_or(Role::Recovering) {
+        Role::Recovering => Some(Stage::Recovering),
+        Role::Electing { .. } => Some(Stage::Synchronising),
+        Role::Looking
+        | Role::Leading { .. }
+        | Role::Following { .. }
+        | Role::Observing { .. }
+        | Role::Halted => None,
     }
 }
 

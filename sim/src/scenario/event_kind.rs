@@ -18,6 +18,17 @@ pub enum EventKind {
     Received(MessageKind),
     /// A disk operation has been submitted. An operation on the whole directory has no file.
     Disk(DiskOperation, Option<FileKind>),
+    /// The same, by a server that does not serve yet. The operations of a serving server are so
+    /// frequent that these would otherwise hardly ever be disturbed.
+    EarlyDisk(Stage, DiskOperation, Option<FileKind>),
+}
+
+/// A stage on a server's way into the ensemble in which it changes its files.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display, VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Stage {
+    Recovering,
+    Synchronising,
 }
 
 /// A change of state that a server reports.
@@ -128,13 +139,18 @@ impl EventKind {
         all.extend(messages.clone().map(EventKind::Sent));
         all.extend(messages.map(EventKind::Received));
         for &operation in DiskOperation::VARIANTS {
-            if operation.has_file() {
-                let files = FileKind::VARIANTS.iter();
-                all.extend(files.map(|file| EventKind::Disk(operation, Some(*file))));
+            let files = if operation.has_file() {
+                FileKind::VARIANTS.iter().copied().map(Some).collect()
             } else {
-                all.push(EventKind::Disk(operation, None));
+                vec![None]
+            };
+            for file in files {
+                all.push(EventKind::Disk(operation, file));
+                let stages = Stage::VARIANTS.iter();
+                all.extend(stages.map(|stage| EventKind::EarlyDisk(*stage, operation, file)));
             }
         }
+        all.sort_unstable();
         all
     }
 
@@ -153,6 +169,9 @@ impl fmt::Display for EventKind {
             EventKind::Received(message) => write!(f, "received {message}"),
             EventKind::Disk(operation, Some(file)) => write!(f, "{operation} {file}"),
             EventKind::Disk(operation, None) => write!(f, "{operation}"),
+            EventKind::EarlyDisk(stage, operation, file) => {
+                write!(f, "{} while {stage}", EventKind::Disk(*operation, *file))
+            }
         }
     }
 }
@@ -163,8 +182,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn kinds_are_sorted_and_have_distinct_names() {
-        assert!(EventKind::all().is_sorted());
+    fn kinds_have_distinct_names() {
         let names = EventKind::names();
         assert_eq!(BTreeSet::from_iter(&names).len(), names.len());
     }

@@ -23,7 +23,7 @@ mod vary;
 pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, session_margin_ms};
 pub use constraints::election_ms_max;
 pub(crate) use constraints::{DRIFT_FAULTS_PPM_MAX, needs_large_limits};
-pub use event_kind::{Change, EventKind, FileKind, MessageKind};
+pub use event_kind::{Change, EventKind, FileKind, MessageKind, Stage};
 pub use feature::Feature;
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use limits::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};

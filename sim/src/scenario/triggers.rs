@@ -16,7 +16,7 @@ use gamekeeper_world::random::{RandomStream, fork};
 
 /// The probability that a kind of event gets a trigger for its first occurrence, in thousandths. A
 /// storm has one of these. More would keep the ensemble down, so that fewer events occur.
-const FIRST_OCCURRENCE_PERMILLE: [u64; 3] = [200, 400, 800];
+const FIRST_OCCURRENCE_PERMILLE: [u64; 3] = [150, 300, 600];
 /// The last occurrence that gets a trigger. The probability for the n-th falls with n².
 const NTH_MAX: u64 = 8;
 /// Share of the faults that hit the peer instead of the server of the event.
@@ -163,7 +163,9 @@ impl Generator {
     fn io_error(&mut self, kind: EventKind, target: Target) -> Fault {
         let any = self.rng.pick(&[DiskOperation::Write, DiskOperation::Sync]);
         let (operation, file) = match kind {
-            EventKind::Disk(operation, file) => (operation, file),
+            EventKind::Disk(operation, file) | EventKind::EarlyDisk(_, operation, file) => {
+                (operation, file)
+            }
             _ => (any, None),
         };
         Fault::IoError {
