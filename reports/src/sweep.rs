@@ -102,6 +102,9 @@ pub struct SweepSummary {
     /// The number of missing runs, keyed by the command that completes them. An open sweep has no
     /// such number.
     pub not_run: BTreeMap<String, Option<u64>>,
+    /// The scenario files that an open sweep had no time to run with any seed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files_not_run: Vec<String>,
     /// Results files that lack their first line, so that it is unknown which runs they should have.
     #[serde(default)]
     pub empty_files: Vec<String>,
@@ -199,6 +202,12 @@ impl SweepSummary {
         if self.runs == 0 && self.not_run.is_empty() {
             gaps.push("there is no seed to run; use more seeds or fewer shards".into());
         }
+        if let Some(first) = self.files_not_run.first() {
+            let files = counted(self.files_not_run.len() as u64, "scenario file");
+            gaps.push(format!(
+                "the time ended before {files} had a run, such as {first}; raise the limit, and add --resume"
+            ));
+        }
         for (file, probes) in &self.required_probes {
             if probes.complete_runs == 0 {
                 gaps.push(format!(
@@ -262,8 +271,9 @@ struct Part {
     shards: Range<u64>,
     /// The results directory of each shard.
     places: BTreeMap<u64, PathBuf>,
-    /// The shards of an open sweep that have reached their limit.
-    at_limit: BTreeSet<u64>,
+    /// The shards of an open sweep that have not reached their limit, with their directories. A shard
+    /// that has finished in another directory may have had a shorter limit, so it completes none.
+    interrupted: BTreeSet<(u64, PathBuf)>,
     done: BTreeSet<(u64, Option<String>)>,
     search: SearchTally,
     /// The failure of the control run, with the number of runs that have it too.
@@ -296,7 +306,7 @@ impl Tally {
                 sweep: sweep.clone(),
                 shards,
                 places: BTreeMap::new(),
-                at_limit: BTreeSet::new(),
+                interrupted: BTreeSet::new(),
                 done: BTreeSet::new(),
                 search: SearchTally::default(),
                 like_control: None,
@@ -305,8 +315,12 @@ impl Tally {
         });
         let places = &mut self.parts[part].places;
         places.insert(sweep.shard.0, place.to_path_buf());
-        if sweep.has_reached_limit {
-            self.parts[part].at_limit.insert(sweep.shard.0);
+        let interrupted = &mut self.parts[part].interrupted;
+        let shard = (sweep.shard.0, place.to_path_buf());
+        if sweep.seeds.is_open() && !sweep.has_reached_limit {
+            interrupted.insert(shard);
+        } else {
+            interrupted.remove(&shard);
         }
         part
     }
@@ -449,6 +463,7 @@ impl Tally {
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
         s.searches = self.parts.iter().filter_map(Part::search).collect();
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
+        s.files_not_run = self.parts.iter().flat_map(Part::files_not_run).collect();
         s.failures = self
             .failures
             .into_iter()
@@ -502,16 +517,32 @@ impl Part {
             let left = self.sweep.runs(shard).map(|runs| runs.saturating_sub(done));
             let is_complete = match left {
                 Some(left) => left == 0,
-                None => done > 0 && self.at_limit.contains(&shard),
+                None => done > 0 && self.interrupted_place(shard).is_none(),
             };
             (!is_complete).then(|| (self.resume(shard), left))
         };
         self.shards.clone().filter_map(missing).collect()
     }
 
+    fn interrupted_place(&self, shard: u64) -> Option<&PathBuf> {
+        let (_, place) = self.interrupted.iter().find(|(it, _)| *it == shard)?;
+        Some(place)
+    }
+
+    /// The scenario files of an open sweep for which its time has not sufficed.
+    fn files_not_run(&self) -> Vec<String> {
+        if !self.sweep.seeds.is_open() || !self.not_run().is_empty() {
+            return Vec::new();
+        }
+        let run = BTreeSet::from_iter(self.done.iter().filter_map(|(_, file)| file.as_ref()));
+        let files = self.sweep.scenarios.keys();
+        files.filter(|file| !run.contains(file)).cloned().collect()
+    }
+
     /// Returns the command that completes the missing runs of a shard.
     fn resume(&self, shard: u64) -> String {
-        let place = self.places.get(&shard).or(self.places.values().next());
+        let place = self.interrupted_place(shard).or(self.places.get(&shard));
+        let place = place.or(self.places.values().next());
         let place = place.map_or(".".into(), |place| place.display().to_string());
         // Quoting fails only for a NUL byte, which a path cannot contain.
         let place = shlex::try_quote(&place).unwrap_or_default();
@@ -989,6 +1020,40 @@ mod tests {
         assert_eq!((whole.exit_code(), whole.commands.len()), (0, 1));
         assert!(junit(&whole).contains("failures=\"0\""));
         assert_eq!(write((1, 3), true, &[1]).not_run.len(), 2);
+    }
+
+    #[test]
+    fn open_sweep_is_not_completed_by_another_directory_or_without_all_its_files() {
+        let mut sweep = Sweep::new("sim sweep".into(), "abc", (0, None), (0, 1));
+        sweep.scenarios = ["a.toml", "b.toml"]
+            .map(|it| (it.into(), String::new()))
+            .into();
+        let summary = |places: &[(&str, bool)], files: &[&str]| {
+            let mut tally = Tally::default();
+            let mut sweep = sweep.clone();
+            for (place, has_reached_limit) in places {
+                sweep.has_reached_limit = *has_reached_limit;
+                tally.expect(&sweep, 0..1, Path::new(place));
+            }
+            for file in files {
+                let mut run = run(0, Verdict::Valid);
+                run.scenario = Some(file.to_string());
+                tally.add(0, run);
+            }
+            tally.summary()
+        };
+        let both = ["a.toml", "b.toml"];
+        assert_eq!(summary(&[("smoke", true)], &both).exit_code(), 0);
+        for (incomplete, remedy) in [
+            (
+                summary(&[("night", false), ("smoke", true)], &both),
+                "--out night --resume",
+            ),
+            (summary(&[("smoke", true)], &both[..1]), "such as b.toml"),
+        ] {
+            assert_eq!(incomplete.exit_code(), 3);
+            assert!(incomplete.to_string().contains(remedy), "{incomplete}");
+        }
     }
 
     #[test]
