@@ -3,7 +3,7 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Evidence, Outcome, counts, counts_in_rows, seconds};
+use crate::rundir::{Evidence, Outcome, counts, counts_in_rows, describe_triggers, seconds};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
@@ -159,6 +159,9 @@ impl Summary {
             return out;
         }
         line("faults", printable(&counts(&outcome.faults)));
+        if !outcome.triggers.is_empty() {
+            line("triggers", printable(&describe_triggers(&outcome.triggers)));
+        }
         if !outcome.actions.is_empty() {
             line("operator", printable(&counts(&outcome.actions)));
         }

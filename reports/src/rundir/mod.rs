@@ -45,6 +45,7 @@ pub use outcome::{
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{TraceDetail, TraceEvent, TraceKind};
+pub(crate) use trigger::describe_triggers;
 pub use trigger::{EventCounts, TriggerOutcome};
 
 use serde::de::DeserializeOwned;

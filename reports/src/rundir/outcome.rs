@@ -2,7 +2,7 @@
 //!
 //! Every field except the CPU times is a function of the scenario.
 
-use super::{AssertionCounts, EventCounts, TriggerOutcome, trigger};
+use super::{AssertionCounts, EventCounts, TriggerOutcome, describe_triggers};
 use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -458,7 +458,7 @@ impl Outcome {
         };
         line("faults", &list(&self.faults, 3));
         if !self.triggers.is_empty() {
-            line("triggers", &trigger::describe(&self.triggers));
+            line("triggers", &describe_triggers(&self.triggers));
         }
         if !self.actions.is_empty() {
             line("operator", &list(&self.actions, 2));

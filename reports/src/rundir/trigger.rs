@@ -9,7 +9,8 @@ const EVENTS_NAMED_MAX: usize = 2;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EventCounts {
     pub occurred: u64,
-    /// The occurrences that have triggered a fault which was then injected.
+    /// The occurrences that have triggered a fault which was then injected, or armed if it waits
+    /// for a crash point.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub disturbed: u64,
 }
@@ -26,7 +27,7 @@ pub struct TriggerOutcome {
 }
 
 /// Summarises the triggers of a run in one line.
-pub(super) fn describe(triggers: &[TriggerOutcome]) -> String {
+pub(crate) fn describe_triggers(triggers: &[TriggerOutcome]) -> String {
     let unfired = Vec::from_iter(triggers.iter().filter(|it| it.fired_ns.is_none()));
     let fired = triggers.len() - unfired.len();
     let counts = format!("{fired} of {} fired", triggers.len());
@@ -56,12 +57,15 @@ mod tests {
             fired_ns,
         };
         let mut triggers = vec![trigger("vote", Some(5))];
-        assert_eq!(describe(&triggers), "1 of 1 fired");
+        assert_eq!(describe_triggers(&triggers), "1 of 1 fired");
         triggers.push(trigger("sync", None));
-        assert_eq!(describe(&triggers), "1 of 2 fired; never fired: `sync`");
+        assert_eq!(
+            describe_triggers(&triggers),
+            "1 of 2 fired; never fired: `sync`"
+        );
         triggers.extend([trigger("read", None), trigger("write", None)]);
         assert_eq!(
-            describe(&triggers),
+            describe_triggers(&triggers),
             "1 of 4 fired; --json lists those that never did"
         );
     }

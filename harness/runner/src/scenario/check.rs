@@ -5,6 +5,7 @@ use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
 use crate::System;
 use crate::plan::{CrashPoint, Fault, FaultKind, PlannedFault, Target, Trigger};
 use gamekeeper_reports::rundir::Cluster;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 use strum::IntoEnumIterator;
@@ -17,6 +18,8 @@ pub const MS_MAX: u64 = 86_400_000;
 /// Default limit for sizes.
 pub const SIZE_MAX: u64 = 1 << 30;
 const FAULTS_MAX: u64 = 10_000;
+/// The number of names that the error for an unknown one offers.
+const SIMILAR_NAMES_MAX: usize = 5;
 /// The maximum number of kills by one fault.
 const KILLS_MAX: u64 = 1_000;
 /// The maximum jump of a wall clock: ten years.
@@ -89,6 +92,14 @@ impl Problems {
                 ("delay_us", trigger.delay_us, 0, 1000 * MS_MAX),
             ];
             self.check_ranges(&key, &ranges);
+            // Such a fault lifts the corruption budget and some checks, even if it never begins.
+            if planned.fault.is_outside_fault_model() {
+                let kind = planned.fault.kind();
+                self.add(
+                    &key,
+                    format!("`{kind}` must begin at a time; remove the trigger"),
+                );
+            }
             self.check_server_ids(&format!("{key}.server"), trigger.server.as_slice(), cluster);
         } else if let Some(target) = targets.find(|it| matches!(it, Target::Event(_))) {
             let what = format!("`{target}` needs a `trigger`; add one, or name another target");
@@ -262,18 +273,19 @@ pub(super) fn check_events(plan: &[PlannedFault], event_kinds: &[String], proble
     }
 }
 
-/// Returns those of `known` that have the most words in common with `name`.
+/// Returns the few names in `known` that are most like `name`.
 pub fn similar_names<'a>(name: &str, known: &'a [String]) -> Vec<&'a str> {
     let name = name.to_lowercase();
     let words = name.split(|c: char| !c.is_alphabetic());
     let words = Vec::from_iter(words.filter(|it| it.len() > 3));
-    let common = |other: &str| {
+    let mut known = Vec::from_iter(known.iter().map(String::as_str));
+    known.sort_by_cached_key(|other| {
         let other = other.to_lowercase();
-        words.iter().filter(|it| other.contains(*it)).count()
-    };
-    let most = known.iter().map(|it| common(it)).max();
-    let known = known.iter().map(String::as_str);
-    known.filter(|it| Some(common(it)) == most).collect()
+        let common_words = words.iter().filter(|it| other.contains(*it)).count();
+        (Reverse(common_words), strsim::levenshtein(&name, &other))
+    });
+    known.truncate(SIMILAR_NAMES_MAX);
+    known
 }
 
 /// Reports every number of a fault that is out of range.

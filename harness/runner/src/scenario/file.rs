@@ -569,6 +569,12 @@ mod tests {
             let error = error_with(rest).unwrap();
             assert!(error.contains(expected), "{error}");
         }
+        let rollback = plan("kind = 'rollback'").replace("at_ms", "trigger.event = 'sync', at_ms");
+        assert!(
+            error_of(&rollback)
+                .unwrap()
+                .contains("must begin at a time")
+        );
     }
 
     #[test]

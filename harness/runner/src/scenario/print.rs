@@ -62,16 +62,15 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             self.phases.recovery_ms
         )?;
         let mut kinds = BTreeMap::new();
-        let timed = Vec::from_iter(self.plan.iter().filter(|it| it.trigger.is_none()));
-        for planned in &timed {
-            *kinds.entry(planned.fault.kind().to_string()).or_default() += 1;
+        for planned in &self.plan {
+            let kind = match planned.trigger {
+                Some(_) => "triggered".into(),
+                None => planned.fault.kind().to_string(),
+            };
+            *kinds.entry(kind).or_default() += 1;
         }
-        let faults = counted(timed.len() as u64, "fault");
-        write!(f, "plan       {faults}: {}", counts(&kinds))?;
-        match self.plan.len() - timed.len() {
-            0 => Ok(()),
-            triggered => write!(f, "; and {}", counted(triggered as u64, "trigger")),
-        }
+        let faults = counted(self.plan.len() as u64, "fault");
+        write!(f, "plan       {faults}: {}", counts(&kinds))
     }
 }
 
