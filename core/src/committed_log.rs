@@ -95,8 +95,11 @@ impl Lineage {
 /// What a server knows about the next leader. This determines how long the server's clients wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaderProspect {
-    /// This server cannot expect to have a leader soon.
+    /// This server cannot expect to have a leader soon. It may still have its role, but suspects its
+    /// leader or its quorum.
     None,
+    /// This server's leader or quorum is unresponsive, but similar silences have ended recently.
+    Late,
     /// This server cannot serve under any leader: it was removed, another ensemble has displaced its
     /// own, or its disk has stalled. Its clients should move immediately.
     Unfit,

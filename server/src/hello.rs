@@ -28,8 +28,8 @@ pub struct Versions {
 impl Versions {
     /// The versions of this release. They must include the newest version of the previous release.
     pub const SUPPORTED: Versions = Versions {
-        oldest: 13,
-        newest: 13,
+        oldest: 14,
+        newest: 14,
     };
 
     /// Returns the version of a link, which is the newest one that both servers speak.

@@ -161,6 +161,18 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         Event::Notice(Notice::Problem(problem)) => warn!(%problem, "membership problem"),
         Event::Notice(Notice::LearnerUp(peer)) => info!(%peer, "learner caught up"),
         Event::Notice(Notice::RoleEnded(reason)) => info!(reason, "starting an election"),
+        Event::Notice(Notice::ContactLost(true)) => {
+            if limiter.allow(now, "contact_lost") {
+                warn!(
+                    "lost contact with the leader or the quorum; check the network and the other servers"
+                );
+            }
+        }
+        Event::Notice(Notice::ContactLost(false)) => {
+            if limiter.allow(now, "contact_regained") {
+                info!("in contact with the leader and the quorum again");
+            }
+        }
         Event::Notice(Notice::LearnerDown(peer)) => warn!(%peer, "learner disconnected"),
         Event::Notice(Notice::EpochRejected {
             server,

@@ -169,6 +169,9 @@ pub enum Notice {
     LearnerDown(ServerId),
     /// This server has stopped leading or following, for this reason.
     RoleEnded(&'static str),
+    /// This server keeps its role, but suspects that it has lost its leader or its quorum (true), or
+    /// is in contact with them again (false).
+    ContactLost(bool),
     /// A peer claims an epoch that no majority can have accepted.
     EpochRejected {
         server: ServerId,

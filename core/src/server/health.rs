@@ -42,6 +42,16 @@ impl Server {
         self.role().serves() || self.clients().is_read_only()
     }
 
+    /// The role that monitoring shows. A server that suspects its leader or its quorum counts as
+    /// looking, because an ensemble would otherwise appear to have two leaders.
+    pub fn reported_role(&self) -> Role {
+        if self.zab().is_some_and(Zab::is_suspecting) {
+            Role::Looking
+        } else {
+            self.role()
+        }
+    }
+
     /// True if ZooKeeper would run in standalone mode: this server is the only member, and either has
     /// no `server.N` line or `standaloneEnabled` is set.
     pub fn is_standalone(&self) -> bool {
@@ -73,9 +83,10 @@ impl Server {
         }
     }
 
-    /// The `Mode` of `srvr`; `None` while this server does not serve clients or awaits admission.
+    /// The `Mode` of `srvr`; `None` while this server does not serve clients, suspects that it has no
+    /// quorum, or awaits admission.
     pub fn mode(&self) -> Option<Mode> {
-        let mode = match self.role() {
+        let mode = match self.reported_role() {
             Role::Leading { .. } if self.is_standalone() => Mode::Standalone,
             Role::Leading { .. } => Mode::Leader,
             Role::Following { .. } => Mode::Follower,
@@ -90,7 +101,7 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// Why this server is not ready. A leader without a quorum keeps its role until it steps down, but
+    /// Why this server is not ready. A server without a quorum keeps its role for a while, but
     /// it is not ready, because its clients get no responses.
     pub fn readiness(&self, now: Now) -> Result<(), String> {
         let zab = self.zab().filter(|_| self.role().serves());
@@ -103,7 +114,9 @@ impl Server {
             "this server is loading its data"
         } else if let Some(problem) = self.problems(now).into_iter().find(is_fatal) {
             return Err(problem.to_string());
-        } else if !zab.is_some_and(|zab| zab.has_quorum_contact(now)) {
+        } else if !zab.is_some_and(|zab| zab.has_quorum_contact(now))
+            || self.clients().rejects_handshakes()
+        {
             "this server is not in contact with a quorum"
         } else if self.awaits_admission() {
             "this server serves clients, but cannot vote until the leader admits its new incarnation"

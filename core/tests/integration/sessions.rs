@@ -472,6 +472,7 @@ impl SlowLeader {
             configuration: None,
             synced: [].into(),
         });
+        self.update(Update::Prospect(LeaderProspect::Established));
     }
 
     fn update(&mut self, update: Update) {
@@ -937,11 +938,11 @@ fn a_server_that_notices_a_crash_immediately_waits_for_a_voter_that_needs_a_time
 }
 
 #[test]
-fn a_partitioned_server_keeps_a_connection_only_as_long_as_the_fault_may_be_short() {
+fn a_partitioned_server_keeps_a_connection_until_its_client_must_move_or_its_data_is_stale() {
     for (timeout_ms, kept_ms) in [
         (4_000, 2_000),
-        (10_000, 2_700),
-        (30_000, 7_700),
+        (6_000, 3_000),
+        (10_000, 6_667),
         (40_000, 10_000),
     ] {
         let (mut c, leader) = cluster_with_default_tick();
@@ -965,6 +966,50 @@ fn a_partitioned_server_keeps_a_connection_only_as_long_as_the_fault_may_be_shor
             "{timeout_ms}"
         );
     }
+}
+
+#[test]
+fn a_server_that_is_cut_off_keeps_its_role_but_fails_its_probes() {
+    for leads in [true, false] {
+        let (mut c, leader) = cluster_with_default_tick();
+        let id = if leads { leader } else { c.others(leader)[0] };
+        let role = c.server(id).role();
+        c.others(id).into_iter().for_each(|other| c.pause(other));
+        c.run(1_010);
+        assert!(c.server(id).readiness(c.now()).is_err());
+        assert_eq!(c.server(id).mode(), None);
+        c.run(2_000);
+        c.others(id).into_iter().for_each(|other| c.resume(other));
+        c.run(500);
+        assert_eq!(c.server(id).role(), role);
+        assert_eq!(c.server(id).readiness(c.now()), Ok(()));
+    }
+}
+
+#[test]
+fn a_leader_charges_no_session_for_the_time_without_a_quorum() {
+    let life_ms = |outages: u64| {
+        let (mut c, leader) = cluster_with_default_tick();
+        let request = ConnectRequest {
+            timeout_ms: 4_000,
+            ..ConnectRequest::default()
+        };
+        c.handshake(leader, &request).expect("a session");
+        let opened_at = c.now().mono;
+        c.run(2_000);
+        for _ in 0..outages {
+            c.run(400);
+            c.others(leader).into_iter().for_each(|id| c.pause(id));
+            c.run(6_400);
+            c.others(leader).into_iter().for_each(|id| c.resume(id));
+        }
+        while !c.server(leader).database().sessions().is_empty() {
+            c.run(100);
+        }
+        c.now().mono.ms_since(opened_at) - outages * 6_400
+    };
+    // The leader knows the start of each outage only to within a ping.
+    assert!(life_ms(3).abs_diff(life_ms(0)) <= 3 * 200);
 }
 
 #[test]

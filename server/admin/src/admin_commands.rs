@@ -307,7 +307,7 @@ fn server_stats(cfg: &ZooCfg, server: &Server, now: Now) -> Value {
 }
 
 fn leader(server: &Server) -> Option<ServerId> {
-    match server.role() {
+    match server.reported_role() {
         Role::Leading { .. } => Some(server.config().zab.me),
         Role::Following { leader, .. } | Role::Observing { leader, .. } => Some(leader),
         Role::Recovering | Role::Looking | Role::Electing { .. } | Role::Halted => None,
@@ -317,7 +317,7 @@ fn leader(server: &Server) -> Option<ServerId> {
 /// Whether the server leads, follows or observes in an ensemble. ZooKeeper reports details of the
 /// ensemble only in these states.
 fn is_peer(server: &Server) -> bool {
-    server.role().serves() && !server.is_standalone()
+    server.reported_role().serves() && !server.is_standalone()
 }
 
 fn client_address(member: &Member) -> Option<String> {

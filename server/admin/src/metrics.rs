@@ -90,6 +90,7 @@ slow_request_count: requests that took gamekeeper.slowRequestMs or longer
 snap_count: learners that this leader synchronized with a snapshot
 snapshottime: time to write a snapshot, ms
 stale_sessions_expired: sessions that this leader expired
+suspicion_timeout: silence after which this server suspects its leader or its quorum, ms
 synced_followers: voting followers of this leader
 synced_non_voting_followers: voters that follow this leader but cannot currently vote
 synced_observers: observers that follow this leader
@@ -191,6 +192,9 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
             json!(u8::from(server.service().rejects_growth())),
         ),
     ]);
+    if let Some(zab) = server.zab() {
+        gauges.push(("suspicion_timeout", json!(zab.suspicion_timeout_ms(now))));
+    }
     if let Some(space) = store.space() {
         gauges.push(("disk_free_bytes", json!(space.data.free_bytes)));
         gauges.push((

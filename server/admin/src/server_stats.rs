@@ -37,7 +37,7 @@ pub fn server_state(server: &Server) -> &'static str {
 /// In ZooKeeper: `QuorumPeer.getDetailedPeerState`.
 pub fn peer_state(server: &Server) -> &'static str {
     let zab = &server.config().zab;
-    match server.role() {
+    match server.reported_role() {
         Role::Recovering | Role::Looking | Role::Halted => "looking",
         Role::Electing { leader } if leader == zab.me => "leading - synchronization",
         Role::Electing { .. } if !server.is_participant() => "observing - synchronization",
@@ -109,7 +109,7 @@ pub fn node_count(server: &Server) -> usize {
 /// Sizes of the last, the smallest and the largest proposal, if this server is a leader and not
 /// standalone.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
-    let leads = matches!(server.role(), Role::Leading { .. }) && !server.is_standalone();
+    let leads = matches!(server.reported_role(), Role::Leading { .. }) && !server.is_standalone();
     let proposer = server.proposer().filter(|_| leads)?;
     let sizes = proposer.proposal_bytes();
     Some(sizes.map_or([-1; 3], |sizes| sizes.map(|bytes| bytes as i64)))

@@ -737,6 +737,10 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     config.clients_max = cfg.clients_max;
     config.clients_per_addr_max = cfg.clients_per_addr_max;
     config.connect_ms_max = cfg.connect_ms_max;
+    // A hello with authentication takes two round trips, and each may take a third of `syncLimit`.
+    config.hello_ms_max = config
+        .hello_ms_max
+        .max(cfg.sync_limit * u64::from(cfg.tick_ms) * 2 / 3);
     config
 }
 

@@ -268,6 +268,9 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
             Ok((_, PeerState::Looking { position, .. })) => {
                 format!("has a log up to zxid {}", position.last)
             }
+            Ok((_, PeerState::Suspecting { .. } | PeerState::LostQuorum { .. })) => {
+                "running, and waiting for its leader or its quorum".into()
+            }
             Ok(_) => "has a leader".into(),
         };
         print_line(&format!("Server {server}: {state}"));
@@ -300,6 +303,19 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         ));
     }
     let members = || statuses().filter(|status| status.ensemble == Some(old.ensemble));
+    let is_undecided = |status: &&Arc<Status>| {
+        matches!(
+            status.state,
+            PeerState::Suspecting { .. } | PeerState::LostQuorum { .. }
+        )
+    };
+    if let Some(status) = members().find(is_undecided) {
+        return Err(format!(
+            "server {} has just lost its leader or its quorum, and does not report its log yet: run the command \
+             again after syncLimit ticks. Nothing was changed",
+            status.replica.server
+        ));
+    }
     let has_leader = members().any(|status| {
         !matches!(
             status.state,
@@ -346,7 +362,7 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         ));
     }
     let claims = |status: &&Arc<Status>| {
-        status.members.contains(&me.server) && matches!(status.state, PeerState::Leading { .. })
+        status.members.contains(&me.server) && status.state.established_epoch().is_some()
     };
     match statuses().find(claims) {
         Some(status) => Err(format!(

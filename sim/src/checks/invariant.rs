@@ -86,7 +86,7 @@ invariants! {
     FailedSyncHalts(Always, "a server halts as soon as a sync of its directory fails, whatever the error", "an error that an earlier one hides, or that is retried because the disk is only full"),
     GaplessSegment(FaultModel, "a new log segment omits no committed transaction before a committed record", "a recovery that copies the records around a corrupt one"),
     FilesComplete(Always, "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
-    RepairNeedsQuorum(Always, "a server without its log changes no file until a leader has had a quorum without it", "a repair that trusts a leader whose quorum is gone"),
+    RepairNeedsQuorum(Always, "a server repairs missing or corrupt files only once a quorum without it has responded to a leader since its start", "a repair that trusts a leader whose quorum is gone"),
     BoundedDisk(Always, "a server's disk usage is bounded, and its log reaches back to the oldest snapshot that it must retain", "old logs or snapshots that are not deleted, or a log segment that is deleted too early"),
 
     // CPU time.
@@ -100,7 +100,7 @@ invariants! {
     FinalExpiry(ClientsEnsemble, "a session is reported as expired only once its end is committed", "a leader that trusts its own session tracker, whose decisions a failover can undo"),
     LateResponse(ClientsEnsemble, "a learner responds only if a leader has heard of the session within a third of its timeout and the margin", "a lease that was extended without a report, or an exception to the gate"),
     SessionPassword(ClientsEnsemble, "a session is attached only for a client that has its password", "a path through the handshake that skips the password check"),
-    ExpiryDuringStall(ClientsEnsemble, "a sole voter expires no session while a disk write has taken more than a tick", "a timeout that runs while no client can reattach"),
+    ExpiryDuringStall(ClientsEnsemble, "a sole voter expires no session while a disk write has taken more than a tick, and no leader does while its quorum is unresponsive", "a timeout that runs while no client can reattach"),
     // Older run directories have the second name.
     #[strum(to_string = "BoundedLeaderWait", serialize = "BoundedHold")]
     BoundedLeaderWait(ClientsEnsemble, "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
@@ -152,8 +152,8 @@ invariants! {
     NothingLeft(Always, "a server keeps no state for sessions, links and snapshot transfers that have ended", "a table entry that is not removed when its client leaves or its link ends"),
 
     // Liveness.
-    QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline", "a message that was dropped, or a timer that was not set"),
-    StableRoles(Always, "no member stops serving without a fault of itself, its leader or their quorum, a reconfiguration or a leadership transfer", "a heartbeat that was delayed, or a timeout that is too short"),
+    QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline, even on a slow network", "a message that was dropped, or a timer that was not set"),
+    StableRoles(Always, "no member stops serving without a fault of itself, its leader or their quorum, a reconfiguration or a leadership transfer, and a slow network causes at most one election", "a heartbeat that was delayed, or a timeout that is too short"),
     RemovedLeaderReplies(Always, "a healthy leader applies its own removal before any other server does, so that it can reply to the reconfig", "a commit that does not wait for the leader's own disk"),
     NoDisconnect(Always, "a server with a healthy leader and quorum keeps its client connections", "a lease that was not renewed, or a timer that was not cancelled"),
     SlowClientKept(Always, "a server with a healthy leader and quorum keeps a client that pings, however slowly it reads", "pings that are not read during backpressure"),

@@ -72,6 +72,30 @@ impl Cause {
         }
     }
 
+    pub fn duration_ns(&self) -> u64 {
+        self.end_ns - self.start_ns
+    }
+
+    /// True if the cause holds the traffic between some servers, and breaks no connection.
+    pub fn is_partition(&self) -> bool {
+        matches!(
+            self.kind,
+            CauseKind::Fault(
+                Fault::PartitionHalves { .. }
+                    | Fault::PartitionRing {}
+                    | Fault::PartitionBridge { .. }
+                    | Fault::Isolate { .. }
+                    | Fault::PartitionLink { .. }
+                    | Fault::Clog { .. }
+            )
+        )
+    }
+
+    /// True for a partition between servers, and for jitter.
+    pub fn delays_peers(&self) -> bool {
+        self.is_partition() || matches!(self.kind, CauseKind::Fault(Fault::LatencySpike { .. }))
+    }
+
     /// True if the cause may hold frames between `server` and a client.
     pub fn delays_clients_of(&self, server: u16) -> bool {
         match self.kind {

@@ -122,6 +122,7 @@ impl ClusterModel {
             ensembles: &self.ensembles,
             deployment: &self.deployment,
         };
+        self.health.slow_network.add_causes(self.causes.all());
         self.health.tick(
             now_ns,
             tick,

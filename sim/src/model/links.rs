@@ -2,7 +2,7 @@
 
 use super::messages::{LinkMessage, MessageKind};
 use super::observation::{Fact, Observation};
-use gamekeeper_core::base::{LinkId, ServerId};
+use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
 use gamekeeper_core::server::{Input, Output};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +12,8 @@ pub struct Link {
     /// False while the link is being dialled, and if that has failed.
     pub was_up: bool,
     pub is_closed: bool,
+    /// The link connects a learner with its leader.
+    replicates: bool,
     /// The last status that has arrived.
     pub status: Option<LinkMessage>,
     /// The address, if this process has dialled the link.
@@ -24,6 +26,7 @@ impl Link {
             peer,
             was_up: false,
             is_closed: false,
+            replicates: false,
             status: None,
             address,
         }
@@ -41,6 +44,8 @@ pub struct Links {
     closed: Vec<LinkId>,
     /// The addresses that the process has dialled successfully.
     pub reached: BTreeSet<Arc<str>>,
+    /// When each peer was last heard on a link between a learner and its leader.
+    heard_ns: BTreeMap<ServerId, u64>,
 }
 
 impl Links {
@@ -67,7 +72,17 @@ impl Links {
         !self.closed.is_empty()
     }
 
+    /// True if bytes have arrived from `peer`, as a learner or as the leader, at or after this time.
+    pub fn has_heard(&self, peer: ServerId, since_ns: u64) -> bool {
+        self.heard_ns.get(&peer).is_some_and(|ns| *ns >= since_ns)
+    }
+
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
+        if let Fact::Received { link, .. } | Fact::Input(&Input::LinkActive { link }) = seen.fact
+            && let Some(link) = self.all.get(&link).filter(|it| it.replicates)
+        {
+            self.heard_ns.insert(link.peer, seen.at_ns);
+        }
         match seen.fact {
             Fact::StepBegan(_) => {
                 while let Some(link) = self.closed.pop() {
@@ -83,9 +98,12 @@ impl Links {
                 self.all
                     .insert(*link, Link::new(*to, Some(address.clone())));
             }
-            Fact::Input(&Input::LinkUp { link, peer, .. }) => {
+            Fact::Input(&Input::LinkUp {
+                link, peer, kind, ..
+            }) => {
                 let link = self.all.entry(link).or_insert(Link::new(peer, None));
                 link.was_up = true;
+                link.replicates = kind == LinkKind::Learner;
                 self.reached.extend(link.address.clone());
             }
             Fact::Received { link, message, .. } if message.is(MessageKind::Status) => {

@@ -26,6 +26,8 @@ pub fn describe_message(message: &LinkMessage) -> Option<String> {
             }
             PeerState::Elected { .. } => "Status: Elected".into(),
             PeerState::Unavailable => "Status: Unavailable".into(),
+            PeerState::Suspecting { leader } => format!("Status: Suspecting server {leader}"),
+            PeerState::LostQuorum { .. } => "Status: LostQuorum".into(),
             // Omit these statuses, because they are resent every tick.
             PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },

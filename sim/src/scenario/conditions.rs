@@ -1,7 +1,7 @@
 //! The timing conditions under which an ensemble stays live, as `docs/operating/sizing.md` states them.
 
 use super::limits::TIMEOUT_TICKS_MIN;
-use super::types::{Scenario, Workload};
+use super::types::{Scenario, Timing, Workload};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_runner::scenario::Latency;
 use gamekeeper_workload::WorkloadKind;
@@ -18,6 +18,14 @@ const COMMITS_PER_REQUEST_MAX: u64 = 8;
 const WRITE_OVERHEAD_BYTES: u64 = 128;
 /// A server notices the bytes of an encrypted link only in records of this size.
 const RECORD_BYTES: u64 = 4096;
+/// A slow network must not stop an ensemble while this many round trips fit into `syncLimit`.
+const ROUND_TRIPS_PER_SYNC_LIMIT: u64 = 3;
+/// A slow network must not stop an ensemble while this many round trips fit into `initLimit`.
+const ROUND_TRIPS_PER_INIT_LIMIT: u64 = 6;
+/// The least number of ticks for which a silence prolongs the leader timeout.
+const SILENCE_MEMORY_TICKS_MIN: u64 = 10;
+/// The least time that an isolated server leaves a client to move its session.
+const MOVE_MS_MIN: u64 = 3_000;
 
 /// The delays of a scenario's network and disks without faults, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +49,7 @@ pub struct Delays {
     pub client_transfer_ms: u64,
     /// The interval of the leader's pings.
     pub ping_ms: u64,
-    /// The timeout after which a follower abandons an unresponsive leader.
+    /// The timeout after which a follower suspects an unresponsive leader, on a calm network.
     pub leader_timeout_ms: u64,
 }
 
@@ -114,6 +122,11 @@ impl Delays {
         }
     }
 
+    /// The longest round trip between two servers, including the tail latency.
+    pub fn round_trip_ms_max(&self) -> u64 {
+        self.round_trip_ms + 2 * self.network_tail_ms
+    }
+
     /// The time from a client's request until its lease is renewed.
     pub fn renewal_ms(&self) -> u64 {
         let network_ms = 2 * (self.round_trip_ms + self.network_tail_ms) + self.queueing_ms;
@@ -175,6 +188,23 @@ impl Delays {
 /// How long a session outlasts its timeout, as `docs/GUARANTEES.md` states it.
 pub fn session_margin_ms(timeout_ms: u64) -> u64 {
     (timeout_ms / 50).max(1_000)
+}
+
+/// The part of a session's timeout that an isolated server leaves its client to reach another server.
+pub fn move_ms(timeout_ms: u64) -> u64 {
+    (timeout_ms / 3).max(MOVE_MS_MIN)
+}
+
+/// The round trip below which jitter and short partitions must not stop an ensemble.
+pub fn slow_round_trip_ms_max(timing: &Timing) -> u64 {
+    let for_sync_ms = timing.tick_ms * timing.sync_limit / ROUND_TRIPS_PER_SYNC_LIMIT;
+    let for_init_ms = timing.tick_ms * timing.init_limit / ROUND_TRIPS_PER_INIT_LIMIT;
+    for_sync_ms.min(for_init_ms)
+}
+
+/// How long a silence prolongs the leader timeout after it has ended.
+pub fn silence_memory_ms(timing: &Timing) -> u64 {
+    timing.tick_ms * (2 * timing.sync_limit).max(SILENCE_MEMORY_TICKS_MIN)
 }
 
 /// True if the ensemble of this scenario has to be stable while there is no fault.

@@ -1,5 +1,5 @@
 //! Generates an *episode*: a settled ensemble with dozens of mostly idle clients, and one to three
-//! faults or operator actions. `checks::promises` checks what the clients observe.
+//! faults or operator actions, or a slow network. `checks::promises` checks what the clients observe.
 //!
 //! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
 //! clients usually need a second fault during its recovery from the first.
@@ -12,7 +12,8 @@ use super::io_errors::generate_error;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX};
 use super::operator::PlannedAction;
 use super::operator_plan::{generate_action, names_servers};
-use super::profile::near_a_timeout;
+use super::profile::{PRODUCTION_TICK_MS, near_a_timeout};
+use super::slow_network;
 use super::triggers::interrupt_reconfigurations;
 use super::types::{STORM_MS, Scenario, Start, Workload};
 use gamekeeper_runner::SystemParams;
@@ -29,6 +30,8 @@ const CAUSES_MAX: u64 = 3;
 const OPERATED_PERMILLE: u64 = 150;
 /// Share of the other episodes of an ensemble in which the leader's disk lags behind steady writes.
 const LEADER_DISK_PERMILLE: u64 = 150;
+/// Share of the remaining episodes of an ensemble in which the network stays slow.
+const SLOW_NETWORK_PERMILLE: u64 = 250;
 /// Share of the faults after a leader's fault that wait for the victim to change its role.
 const TRIGGERED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
@@ -78,6 +81,9 @@ pub(super) fn generate_ensemble(
         scenario.cluster.spares = is_operated(scenario.seed).into();
         file.restore(scenario);
     }
+    // With short ticks, a third of `syncLimit` is below the leader timeout, so no server would notice.
+    let has_default_tick =
+        is_about_slow_network(scenario) && !scenario.settings.has(Feature::ShortTick);
     let cluster = scenario.cluster;
     let settings = &mut scenario.settings;
     // As in ZooKeeper, a standalone server cannot be reconfigured.
@@ -95,6 +101,11 @@ pub(super) fn generate_ensemble(
     } else {
         rng.pick(&[2, 3, 5, 5, 7, 10])
     };
+    if has_default_tick {
+        timing.tick_ms = PRODUCTION_TICK_MS.into();
+        timing.sync_limit = rng.pick(&[2, 5, 5, 5, 7]);
+        timing.init_limit = (2 * timing.sync_limit).max(10);
+    }
     let ticks = [
         rng.range(3, 7),
         rng.range(8, TIMEOUT_TICKS_MAX),
@@ -115,6 +126,13 @@ fn is_about_leader_disk(scenario: &Scenario) -> bool {
     scenario.cluster.voters > 1
         && !is_operated(scenario.seed)
         && fork(scenario.seed, "leader's disk").chance(LEADER_DISK_PERMILLE)
+}
+
+fn is_about_slow_network(scenario: &Scenario) -> bool {
+    scenario.cluster.voters > 1
+        && !is_operated(scenario.seed)
+        && !is_about_leader_disk(scenario)
+        && fork(scenario.seed, "slow network").chance(SLOW_NETWORK_PERMILLE)
 }
 
 /// Lowers the limits on a log's lag to what the writes of an episode can reach. Slow disks keep their
@@ -297,6 +315,10 @@ impl Script {
             script.action = Some(action);
         } else if is_about_leader_disk(scenario) {
             script.plan = vec![generator.leader_disk_fault()];
+        } else if is_about_slow_network(scenario) {
+            // Any other fault would end the promise. Storms have those combinations.
+            script.plan = slow_network::generate(scenario, &mut generator.rng);
+            return script;
         } else {
             script.plan = generator.first_fault();
         }

@@ -15,12 +15,16 @@ mod operator_plan;
 pub(crate) mod profile;
 mod sample;
 mod shrink;
+mod slow_network;
 mod targets;
 mod triggers;
 mod types;
 mod vary;
 
-pub use conditions::{Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, session_margin_ms};
+pub use conditions::{
+    Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, move_ms, session_margin_ms,
+    silence_memory_ms, slow_round_trip_ms_max,
+};
 pub use constraints::election_ms_max;
 pub(crate) use constraints::{DRIFT_FAULTS_PPM_MAX, needs_large_limits};
 pub use event_kind::{Change, EventKind, FileKind, MessageKind, Stage};

@@ -29,6 +29,7 @@ const FOCUSED_PERMILLE: u64 = 125;
 const INCIDENT_PERMILLE: u64 = 120;
 const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
+const SLOW_NETWORK_PERMILLE: u64 = 100;
 const SWARM_PERMILLE: u64 = 500;
 /// The probability that a run with a swarm gets one of [`INTERLEAVINGS`], if it has room for it.
 const INTERLEAVING_PERMILLE: u64 = 600;
@@ -40,7 +41,7 @@ const BANDWIDTH_PERMILLE: u64 = 250;
 /// The bandwidths of a busy uplink. They are low, because a run's CPU time grows with its bytes.
 pub(super) const UPLINK_BYTES_PER_S: RangeInclusive<u64> = 64_000..=200_000;
 const LAG_FAULTS_MAX: usize = 150;
-const PRODUCTION_TICK_MS: u32 = 2_000;
+pub(super) const PRODUCTION_TICK_MS: u32 = 2_000;
 pub(super) const PRODUCTION_SESSION_MS: RangeInclusive<u64> = 4_000..=40_000;
 pub(super) const TICK_MS_MAX: u64 = 4_000;
 /// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
@@ -768,10 +769,26 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         for feature in &settings.profile {
             plan.extend(faults_of(*feature, scenario, rng));
         }
+        plan.extend(generate_slow_network(scenario));
     }
     plan.extend(super::triggers::generate(scenario, usual.phases.faults_ms));
     plan.retain(|planned| planned.at_ms + planned.delay_ms() < faults_ms);
     plan.sort_by_key(|planned| planned.at_ms);
+    plan
+}
+
+/// Gives some storms a slow network, so that their other faults meet timeouts that have adapted.
+fn generate_slow_network(scenario: &Scenario) -> Vec<PlannedFault> {
+    let rng = &mut fork(scenario.seed, "slow network");
+    let is_possible = scenario.cluster.voters > 1 && !scenario.settings.has(Feature::Calm);
+    if !is_possible || !rng.chance(SLOW_NETWORK_PERMILLE) {
+        return Vec::new();
+    }
+    let start_ms = rng.range(0, scenario.phases.faults_ms * 3 / 4);
+    let mut plan = super::slow_network::generate(scenario, rng);
+    for planned in &mut plan {
+        planned.at_ms += start_ms;
+    }
     plan
 }
 
@@ -780,6 +797,7 @@ pub(super) fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64
     let timing = &scenario.settings.timing;
     let timeout_ms = rng.pick(&[
         timing.tick_ms,
+        Delays::of(scenario).leader_timeout_ms,
         2 * Delays::of(scenario).leader_timeout_ms,
         timing.tick_ms * timing.sync_limit,
         timing.tick_ms * timing.init_limit,
@@ -977,7 +995,7 @@ fn fail_over_twice(at_ms: u64, timeout_ms: u64, rng: &mut RandomStream) -> Vec<P
     let idle_ms = at_ms + 6 * timeout_ms;
     let first_ms = idle_ms + timeout_ms / 4;
     let held_ms = first_ms + rng.range(timeout_ms / 4, timeout_ms);
-    // By this time, the first leader has stepped down and is a candidate again.
+    // By this time, the successor is established.
     let second_ms = first_ms + rng.range(3 * timeout_ms, 4 * timeout_ms);
     let held = partition(low, high, Direction::In);
     let mode = KillMode::Crash;

@@ -1,7 +1,9 @@
 //! How long a correct server may take, given the latencies and the timeouts of a scenario.
 
 use super::exemption::{Exemption, ExemptionSet};
-use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
+use crate::scenario::{
+    Delays, Scenario, election_ms_max, meets_conditions, silence_memory_ms, slow_round_trip_ms_max,
+};
 use gamekeeper_io::time::NS_PER_MS;
 
 #[derive(Clone, Copy)]
@@ -11,6 +13,11 @@ pub struct TimeBounds {
     /// The scenario meets the documented timing conditions.
     pub meets_conditions: bool,
     pub election_ns: u64,
+    pub sync_limit_ns: u64,
+    /// See [`silence_memory_ms`].
+    pub memory_ns: u64,
+    /// See [`slow_round_trip_ms_max`].
+    pub slow_round_trip_ns: u64,
     /// How long the cluster must be free of faults before it is stable.
     pub settle_ns: u64,
     /// The time that an available server needs to renew its session leases and to confirm that it
@@ -31,6 +38,9 @@ impl TimeBounds {
             tick_ms: timing.tick_ms,
             meets_conditions: meets_conditions(scenario),
             election_ns: election_ms_max(timing) * NS_PER_MS,
+            sync_limit_ns: timing.sync_limit * timing.tick_ms * NS_PER_MS,
+            memory_ns: silence_memory_ms(timing) * NS_PER_MS,
+            slow_round_trip_ns: slow_round_trip_ms_max(timing) * NS_PER_MS,
             settle_ns: election_ms_max(timing) / 2 * NS_PER_MS,
             renewal_ns: (delays.renewal_ms() + delays.commit_ms()) * NS_PER_MS,
             request_ns: delays.request_ms() * NS_PER_MS,

@@ -14,7 +14,7 @@ use super::bootstrap;
 use super::local_state::{LocalState, Transition};
 use super::status::{PeerState, Position, Status};
 use super::{ZabConfig, ZabOutput};
-use crate::base::{Mono, Now, ProcessId, ReplicaId, earlier};
+use crate::base::{Epoch, Mono, Now, ProcessId, ReplicaId, earlier};
 
 /// The record of a server's recent failure as a leader. Its own network may be the cause, so it
 /// delays its candidacy in every election, to let its peers elect one of themselves.
@@ -71,8 +71,8 @@ pub struct Election {
     listens_until: Option<Mono>,
     /// The end of the delay that a [`Penalty`] imposes.
     defers_until: Option<Mono>,
-    /// True if this server left its leader before the leader timeout, usually because the link was
-    /// closed. The other voters may need that timeout to notice a failure.
+    /// True if this server left its leader without suspecting it, usually because the link was
+    /// closed. The other voters may need a leader timeout to notice a failure.
     pub(super) is_early: bool,
 }
 
@@ -164,11 +164,14 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
     let is_winner =
         |peer: &Status| matches!(peer.state, PeerState::Elected { .. }) && can_join(local, peer);
     let takes_part = |peer: &Status| match peer.state {
-        PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
+        PeerState::Unavailable
+        | PeerState::Looking { .. }
+        | PeerState::Suspecting { .. }
+        | PeerState::Elected { .. } => true,
         PeerState::Following { leader } => local
             .peers()
             .any(|peer| peer.replica.server == leader && is_winner(peer)),
-        PeerState::Leading { .. } => false,
+        PeerState::Leading { .. } | PeerState::LostQuorum { .. } => false,
     };
     local.configuration().is_some_and(|configuration| {
         configuration.is_quorum(|voter| {
@@ -183,8 +186,52 @@ pub(super) fn has_rival(local: &LocalState, leader: ProcessId) -> bool {
     local.peers().any(|peer| match peer.state {
         PeerState::Looking { vote, .. } => vote == Some(peer.replica),
         PeerState::Elected { .. } | PeerState::Leading { .. } => peer.process != leader,
-        PeerState::Unavailable | PeerState::Following { .. } => false,
+        PeerState::Unavailable
+        | PeerState::Following { .. }
+        | PeerState::Suspecting { .. }
+        | PeerState::LostQuorum { .. } => false,
     })
+}
+
+/// True if a peer has established an epoch after `epoch`.
+pub(super) fn is_superseded(local: &LocalState, epoch: Epoch) -> bool {
+    local
+        .peers()
+        .any(|peer| peer.state.established_epoch() > Some(epoch))
+}
+
+/// True if a quorum without `leader` suspects it or has no leader, and so could elect another.
+/// This server counts if `suspects` is true. In the Raft thesis: the pre-vote of section 9.6.
+pub(super) fn is_suspected_by_quorum(
+    local: &LocalState,
+    leader: ReplicaId,
+    suspects: bool,
+) -> bool {
+    let status = local.links.peer(leader.server);
+    let has_lost_quorum = status.is_some_and(|it| matches!(it.state, PeerState::LostQuorum { .. }));
+    let agrees = |peer: &Status| match peer.state {
+        // A dial to a leader that receives nothing takes long to fail.
+        PeerState::Looking { vote, .. } => vote != Some(leader) || has_lost_quorum,
+        PeerState::Suspecting { .. } | PeerState::Elected { .. } => true,
+        PeerState::Unavailable
+        | PeerState::Following { .. }
+        | PeerState::Leading { .. }
+        | PeerState::LostQuorum { .. } => false,
+    };
+    // A candidate is connected to a quorum, whose other voters this server may not see. That
+    // does not justify leaving a leader that responds, which may be synchronising those voters.
+    let has_candidate =
+        !has_lost_quorum && local.peers().any(|peer| peer.vote() == Some(peer.replica));
+    let counts = |voter: ReplicaId| {
+        if voter == local.replica() {
+            suspects
+        } else {
+            voter != leader && local.peer(voter).map_or(has_candidate, agrees)
+        }
+    };
+    local
+        .configuration()
+        .is_some_and(|last| last.is_quorum(counts))
 }
 
 /// Chooses the candidate with the most recent log. Among equals it chooses the successor that the
@@ -199,6 +246,7 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
         matches!(
             peer.state,
             PeerState::Following { .. }
+                | PeerState::Suspecting { .. }
                 | PeerState::Unavailable
                 | PeerState::Looking { vote: None, .. }
         )
@@ -230,7 +278,11 @@ fn is_candidate(local: &LocalState) -> bool {
     can_lead_with(local, |peer| match peer.state {
         PeerState::Unavailable => false,
         PeerState::Looking { position, .. } => position <= local.position(),
-        PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
+        PeerState::Following { .. }
+        | PeerState::Suspecting { .. }
+        | PeerState::Elected { .. }
+        | PeerState::Leading { .. }
+        | PeerState::LostQuorum { .. } => true,
     })
 }
 
@@ -267,9 +319,14 @@ fn can_lead_with(local: &LocalState, may_vote: impl Fn(&Status) -> bool) -> bool
 /// none, the election winner with the most recent log.
 fn existing_leader(local: &LocalState) -> Option<&Status> {
     let leaders = local.peers().filter_map(|peer| match peer.state {
-        PeerState::Leading { epoch } => Some(((Some(epoch), Position::default()), peer)),
+        PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => {
+            Some(((Some(epoch), Position::default()), peer))
+        }
         PeerState::Elected { position } => Some(((None, position), peer)),
-        PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Following { .. } => None,
+        PeerState::Unavailable
+        | PeerState::Looking { .. }
+        | PeerState::Following { .. }
+        | PeerState::Suspecting { .. } => None,
     });
     let leaders = leaders.filter(|(_, peer)| local.is_available() && may_follow(local, peer));
     leaders.max_by_key(|(rank, _)| *rank).map(|(_, peer)| peer)
@@ -283,7 +340,14 @@ pub(super) fn may_follow(local: &LocalState, peer: &Status) -> bool {
         PeerState::Looking { position, vote } => vote == Some(peer.replica) && is_recent(position),
         PeerState::Elected { position } => is_recent(position),
         PeerState::Leading { .. } => true,
-        PeerState::Unavailable | PeerState::Following { .. } => false,
+        // This server may be the one that the leader's quorum lacks. But the leader may also be
+        // unable to receive, so a quorum that has no leader prefers an election.
+        PeerState::LostQuorum { .. } => !can_lead_with(local, |other| {
+            matches!(other.state, PeerState::Looking { .. })
+        }),
+        PeerState::Unavailable | PeerState::Following { .. } | PeerState::Suspecting { .. } => {
+            false
+        }
     };
     let is_avoided = matches!(local.suspects.get(&peer.replica.server), Some(Some(_)));
     is_eligible && !is_avoided && can_join(local, peer)

@@ -138,7 +138,7 @@ impl Links {
         // The backoff must be shorter than `syncLimit`, because an empty server waits only that
         // long for an existing ensemble to contact it before it bootstraps.
         let (first_ms, longest_ms) = config.redial_wait_ms;
-        let longest_ms = longest_ms.min(config.sync_limit * config.tick_ms / 2);
+        let longest_ms = longest_ms.min(config.sync_limit_ms() / 2);
         Links {
             me: config.me,
             process: config.process,

@@ -92,12 +92,15 @@ fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists()
             cluster.crash(ServerId(4), 0, 0);
         }
         let zxid = cluster.must_propose(leader);
-        cluster.wait(cluster.config.quorum_timeout_ms() / 2 + 1);
-        let old = cluster.servers[&leader]
-            .zab
-            .as_ref()
-            .expect("it is running");
-        assert!(!old.has_quorum_contact(cluster.clock()));
+        cluster.run_until(
+            cluster.config.leader_timeout_ms(),
+            "it is not ready",
+            |cluster| {
+                let old = cluster.servers[&leader].zab.as_ref();
+                !old.expect("it is running")
+                    .has_quorum_contact(cluster.clock())
+            },
+        );
         cluster.wait(3_000);
         let zab = |id| cluster.servers[&id].zab.as_ref().expect("it is running");
         if has_other_quorum {
@@ -181,7 +184,9 @@ fn a_former_leader_does_not_defer_to_a_frozen_follower() {
     cluster.crash(ServerId(1), 0, 0);
     cluster.crash(ServerId(2), 0, 0);
     cluster.must_propose(leader);
-    cluster.run_until(3_000, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.run_until(10_200, "it steps down", |cluster| {
+        cluster.leader().is_none()
+    });
     cluster.start(ServerId(2));
     cluster.run_until(700, "a majority serves", TestCluster::is_serving);
 }
@@ -252,7 +257,9 @@ fn a_former_leader_defers_only_briefly_to_peers_that_cannot_elect_one_another() 
     // Only the leader logs this entry, so it cannot vote for either peer.
     cluster.is_blocked = |end| end.kind == LinkKind::Learner;
     cluster.must_propose(leader);
-    cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
+    cluster.run_until(10_200, "it steps down", |cluster| {
+        cluster.leader().is_none()
+    });
     cluster.is_blocked = |_| false;
     cluster.run_until(700, "all serve", TestCluster::is_serving);
 }
@@ -364,7 +371,7 @@ fn a_leader_that_keeps_failing_eventually_waits_for_followers_with_slow_disks() 
             cluster.is_blocked =
                 |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
             cluster.must_propose(faulty);
-            cluster.run_until(2_500, "it steps down", |cluster| cluster.leader().is_none());
+            cluster.run_until(4_500, "it steps down", |cluster| cluster.leader().is_none());
             cluster.wait(busy_ms);
             cluster.paused_disks.clear();
             cluster.is_blocked = |_| false;
@@ -402,7 +409,8 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
     for _ in 0..15 {
         let old = cluster.leader();
         let epochs = cluster.invariants.established.len();
-        cluster.run_until(6_000, "a new epoch", |cluster| {
+        // The suspicion timeout grows to `syncLimit`.
+        cluster.run_until(14_000, "a new epoch", |cluster| {
             cluster.invariants.established.len() > epochs
         });
         assert_ne!(cluster.leader(), old);
@@ -428,8 +436,12 @@ fn a_voter_that_abandons_a_stalled_leader_does_not_elect_the_same_quorum_again()
             transfer(&mut cluster, shared);
             cluster.is_blocked =
                 |end| matches!(end.inbox.front(), Some(Item::Message(Message::Pong { .. })));
-            cluster.wait(2_500);
+            cluster.run_until(2_500, "it is replaced", |cluster| {
+                cluster.leader().is_some_and(|leader| leader != shared)
+            });
             cluster.is_blocked = |_| false;
+            // The penalty outlasts the raised suspicion timeout.
+            cluster.wait(21_000);
         }
         transfer(&mut cluster, leader);
         cluster.crash(slow, 0, 0);

@@ -6,6 +6,7 @@
 
 use super::election::Penalty;
 use super::exclusion::Removals;
+use super::failure_detector::FailureDetector;
 use super::links::Links;
 use super::message::Message;
 use super::recent_log::{HistoryLimits, Needed, RecentLog};
@@ -86,6 +87,7 @@ pub struct LocalState {
     /// gets no vote either, and its first status after that time clears the entry.
     pub(super) suspects: BTreeMap<ServerId, Option<Mono>>,
     pub(super) penalty: Penalty,
+    pub(super) detector: FailureDetector,
     /// The leader processes that this server has rejected because their history lacks entries that
     /// are committed on this server.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
@@ -146,6 +148,7 @@ impl LocalState {
             highest_reported: Epoch::ZERO,
             suspects: BTreeMap::new(),
             penalty: Penalty::default(),
+            detector: FailureDetector::new(&config),
             contradicting: BTreeMap::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -472,6 +475,7 @@ impl LocalState {
             disk_waiting_since: _, backoff_until: _, epochs: _, saving: _, next_record: _,
             highest_reported: _, suspects: _, penalty: _, has_claimant: _, has_served_as_member: _,
             wanted_lines: _, is_rewrite_pending: _, relayed_addresses: _, is_changed: _,
+            detector: _,
         } = self;
         links.add_to(inventory);
         inventory.add("contradicting", Owner::Peer, contradicting.keys());
@@ -496,6 +500,7 @@ impl LocalState {
     /// Prefers a voter in elections, for long enough that the leader can step down and the voter
     /// can notice the election.
     pub(super) fn prefer(&mut self, successor: ReplicaId, now: Mono) {
+        self.suspects.remove(&successor.server);
         self.successor = Some((successor, now.plus_ms(2 * self.config.leader_timeout_ms())));
     }
 

@@ -105,6 +105,9 @@ pub enum Message {
         round: u64,
         /// The send time on the leader's clock. Pong echoes it.
         sent: Mono,
+        /// True if the leader's status is `LostQuorum`. The status itself travels on other links,
+        /// which may fail separately.
+        has_lost_quorum: bool,
     },
     Pong {
         round: u64,

@@ -16,6 +16,7 @@ mod boot;
 mod bootstrap;
 mod election;
 mod exclusion;
+mod failure_detector;
 mod leader;
 mod learner;
 mod links;
@@ -48,6 +49,8 @@ mod liveness_test;
 mod removal_test;
 #[cfg(test)]
 mod script_test;
+#[cfg(test)]
+mod suspicion_test;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]
@@ -96,7 +99,7 @@ pub struct ZabConfig {
     pub tick_ms: u64,
     /// `initLimit`, in ticks: the timeout for connecting, discovery and synchronisation.
     pub init_limit: u64,
-    /// `syncLimit`, in ticks: the timeout for an unresponsive follower, and for a stalled disk on a
+    /// `syncLimit`, in ticks: the timeout for an unresponsive learner link, and for a stalled disk on a
     /// serving server.
     pub sync_limit: u64,
     /// `minSessionTimeout`, ms.
@@ -119,27 +122,28 @@ pub struct ZabConfig {
 }
 
 impl ZabConfig {
-    /// The leader timeout: how long a serving learner waits for a message from its leader before it
-    /// starts an election, in ms. It is short because a false suspicion only costs an election,
-    /// which takes milliseconds.
-    pub fn leader_timeout_ms(&self) -> u64 {
-        let sync_limit_ms = self.sync_limit * self.tick_ms;
-        (self.tick_ms / 2)
-            .max(LEADER_TIMEOUT_MS_MIN)
-            .min(sync_limit_ms)
+    pub fn sync_limit_ms(&self) -> u64 {
+        self.sync_limit * self.tick_ms
     }
 
-    /// The quorum timeout: how long a leader waits for responses from a quorum before it steps
-    /// down, in ms. By then its followers have timed out.
+    /// The leader timeout: the silence after which, on a calm network, a learner suspects its leader
+    /// and a leader its quorum, in ms. It is the lower bound of [`Zab::suspicion_timeout_ms`].
+    pub fn leader_timeout_ms(&self) -> u64 {
+        (self.tick_ms / 2)
+            .max(LEADER_TIMEOUT_MS_MIN)
+            .min(self.sync_limit_ms())
+    }
+
+    /// The quorum timeout: the time that the servers get to notice a failure and to react, in ms. It
+    /// does not adapt.
     pub fn quorum_timeout_ms(&self) -> u64 {
-        (2 * self.leader_timeout_ms()).min(self.sync_limit * self.tick_ms)
+        (2 * self.leader_timeout_ms()).min(self.sync_limit_ms())
     }
 
     /// How long a voter's disk may make no progress before a `reconfig` stops relying on it, in ms.
     /// Within the timing conditions, this allows for at least two fsyncs.
     pub fn disk_stall_ms(&self) -> u64 {
-        self.quorum_timeout_ms()
-            .max(self.sync_limit * self.tick_ms / 4)
+        self.quorum_timeout_ms().max(self.sync_limit_ms() / 4)
     }
 
     /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, and both

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// The source that can replace this server's data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Offer {
-    /// The leader of this established epoch. A leader that steps down never resumes its epoch.
+    /// The leader of this established epoch, while it has a quorum.
     Leader(Epoch),
     /// The imported data of a majority of the voters.
     Import,
@@ -37,6 +37,12 @@ impl RepairWait {
     /// Handles a status that has just arrived. Returns true if the server may repair its files.
     pub fn observe(&mut self, local: &LocalState, status: &Status, now: Mono) -> bool {
         let offer = find_offer(local, status);
+        if let PeerState::LostQuorum { epoch } = status.state
+            && self.offer == Some(Offer::Leader(epoch))
+        {
+            // The time until the leader regains its quorum does not count.
+            self.last_offer_at = None;
+        }
         if offer.is_none() {
             return false;
         }
@@ -56,9 +62,9 @@ impl RepairWait {
             self.last_offer_at = None;
             self.observed_ns = 0;
         }
-        // A leader whose quorum depended on this server's previous process steps down after it has
-        // run for one quorum timeout. It may have been paused before its first status or between
-        // two, so the wait starts at that status, and a single gap cannot complete it.
+        // A leader whose quorum depended on this server's previous process reports `LostQuorum` after
+        // one leader timeout. It may have been paused before its first status or between two, so
+        // the wait starts at that status, and a single gap cannot complete it.
         let timeout_ns = Mono(0).plus_ms(local.config.quorum_timeout_ms()).0;
         let previous = self.last_offer_at.replace(now).unwrap_or(now);
         self.observed_ns += now.0.saturating_sub(previous.0).min(timeout_ns);
@@ -118,6 +124,8 @@ mod tests {
     use crate::base::{EnsembleId, Incarnation, LinkId, Now, Output, ServerId};
     use crate::replication::log::StoreCommand;
 
+    const LEADS: PeerState = PeerState::Leading { epoch: Epoch(1) };
+
     /// Completes the dial to `peer` that is in `out`.
     fn connect(zab: &mut Zab, peer: ServerId, now: Now, out: &mut Vec<ZabOutput>) -> LinkId {
         let link = out.iter().find_map(|output| match output {
@@ -136,8 +144,8 @@ mod tests {
     }
 
     /// Sends an unrepaired server a leader's statuses, each given as its delay in percent of the
-    /// quorum timeout and its epoch. Asserts that only the last one permits the repair.
-    fn assert_repairs_after(statuses_sent: &[(u64, u32)]) {
+    /// quorum timeout and its state. Asserts that only the last one permits the repair.
+    fn assert_repairs_after(statuses_sent: &[(u64, PeerState)]) {
         let mut cluster = TestCluster::new(3, 0);
         cluster.start_all();
         cluster.wait(1_000);
@@ -161,12 +169,10 @@ mod tests {
         let mut zab = Zab::new(config, boot, now, &mut out);
         let link = connect(&mut zab, peer, now, &mut out);
 
-        for &(percent, epoch) in statuses_sent {
+        for &(percent, state) in statuses_sent {
             let gap_ms = timeout_ms * percent / 100;
-            leading.state = PeerState::Leading {
-                epoch: Epoch(epoch),
-            };
-            leading.sequence = epoch.into();
+            leading.sequence += u64::from(leading.state != state);
+            leading.state = state;
             assert!(!out.contains(&StoreCommand::Repair.into()));
             now.mono = now.mono.plus_ms(gap_ms);
             let message = Message::Status(leading.clone().into());
@@ -177,12 +183,22 @@ mod tests {
 
     #[test]
     fn a_leaders_pauses_do_not_count_toward_a_repair() {
-        assert_repairs_after(&[(1_000, 1), (1, 1), (1_000, 1), (1, 1), (100, 1)]);
+        assert_repairs_after(&[1_000, 1, 1_000, 1, 100].map(|percent| (percent, LEADS)));
     }
 
     #[test]
     fn a_leader_that_is_elected_again_permits_a_repair() {
-        assert_repairs_after(&[(0, 1), (1, 1), (1, 2), (1, 2)]);
+        let again = PeerState::Leading { epoch: Epoch(2) };
+        assert_repairs_after(&[(0, LEADS), (1, LEADS), (1, again), (1, again)]);
+    }
+
+    #[test]
+    fn the_time_without_a_quorum_does_not_count_toward_a_repair() {
+        let lost = PeerState::LostQuorum { epoch: Epoch(1) };
+        let states = [[LEADS; 3], [lost; 3], [LEADS; 3]].concat();
+        assert_repairs_after(&Vec::from_iter(
+            states.into_iter().map(|state| (100, state)),
+        ));
     }
 
     #[test]

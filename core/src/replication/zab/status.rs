@@ -46,6 +46,10 @@ pub enum PeerState {
     Following {
         leader: ServerId,
     },
+    /// The server still follows, but suspects that its leader has failed. In Raft: a pre-vote.
+    Suspecting {
+        leader: ServerId,
+    },
     /// The server has won an election, but its epoch is not established yet.
     Elected {
         position: Position,
@@ -53,12 +57,29 @@ pub enum PeerState {
     Leading {
         epoch: Epoch,
     },
+    /// The server keeps its established epoch, but no synchronised quorum has responded for a
+    /// leader timeout.
+    LostQuorum {
+        epoch: Epoch,
+    },
 }
 
 impl PeerState {
     /// True for the winner of an election, whether or not its epoch is established.
     pub fn is_leader(self) -> bool {
-        matches!(self, PeerState::Elected { .. } | PeerState::Leading { .. })
+        matches!(self, PeerState::Elected { .. }) || self.established_epoch().is_some()
+    }
+
+    /// The epoch of an established leader, with or without a quorum.
+    pub fn established_epoch(self) -> Option<Epoch> {
+        match self {
+            PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => Some(epoch),
+            PeerState::Unavailable
+            | PeerState::Looking { .. }
+            | PeerState::Following { .. }
+            | PeerState::Suspecting { .. }
+            | PeerState::Elected { .. } => None,
+        }
     }
 
     /// The epoch that the sender claims to have reached.
@@ -67,8 +88,10 @@ impl PeerState {
             PeerState::Looking { position, .. } | PeerState::Elected { position } => {
                 position.current
             }
-            PeerState::Leading { epoch } => epoch,
-            PeerState::Unavailable | PeerState::Following { .. } => Epoch::ZERO,
+            PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => epoch,
+            PeerState::Unavailable | PeerState::Following { .. } | PeerState::Suspecting { .. } => {
+                Epoch::ZERO
+            }
         }
     }
 }
@@ -141,8 +164,10 @@ impl Status {
             PeerState::Looking { vote, .. } => vote,
             PeerState::Unavailable
             | PeerState::Following { .. }
+            | PeerState::Suspecting { .. }
             | PeerState::Elected { .. }
-            | PeerState::Leading { .. } => None,
+            | PeerState::Leading { .. }
+            | PeerState::LostQuorum { .. } => None,
         }
     }
 
@@ -294,6 +319,14 @@ fn write_state(state: PeerState, out: &mut Writer) {
             out.byte(4);
             out.int(epoch.0 as i32);
         }
+        PeerState::Suspecting { leader } => {
+            out.byte(5);
+            out.int(leader.0.into());
+        }
+        PeerState::LostQuorum { epoch } => {
+            out.byte(6);
+            out.int(epoch.0 as i32);
+        }
     }
 }
 
@@ -311,6 +344,12 @@ fn read_state(from: &mut Reader<'_>) -> Result<PeerState, JuteError> {
             position: read_position(from)?,
         },
         4 => PeerState::Leading {
+            epoch: Epoch(from.int()? as u32),
+        },
+        5 => PeerState::Suspecting {
+            leader: ServerId::read(from)?,
+        },
+        6 => PeerState::LostQuorum {
             epoch: Epoch(from.int()? as u32),
         },
         other => return Err(JuteError::BadValue(other.into(), "peer state")),

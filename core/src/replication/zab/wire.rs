@@ -114,7 +114,14 @@ pub fn encode(message: &Message) -> Bytes {
         Message::UpToDate { committed } => put_zxid(&mut b, 14, *committed),
         Message::Ack { zxid } => put_zxid(&mut b, 15, *zxid),
         Message::Commit { zxid } => put_zxid(&mut b, 16, *zxid),
-        Message::Ping { round, sent } => put_heartbeat(&mut b, 17, *round, *sent),
+        Message::Ping {
+            round,
+            sent,
+            has_lost_quorum,
+        } => {
+            put_heartbeat(&mut b, 17, *round, *sent);
+            b.put_u8(u8::from(*has_lost_quorum));
+        }
         Message::Pong { round, sent } => put_heartbeat(&mut b, 18, *round, *sent),
         Message::App(bytes) => {
             b.put_u8(APP);
@@ -147,7 +154,8 @@ fn bytes_of(message: &Message) -> usize {
         | Message::UpToDate { .. }
         | Message::Ack { .. }
         | Message::Commit { .. } => ZXID,
-        Message::Ping { .. } | Message::Pong { .. } => 1 + 2 * 8,
+        Message::Ping { .. } => 2 + 2 * 8,
+        Message::Pong { .. } => 1 + 2 * 8,
         Message::Propose(entries) => {
             let bytes = entries.iter().map(|entry| 12 + entry.payload.len());
             1 + bytes.sum::<usize>()
@@ -226,6 +234,7 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
         17 => Message::Ping {
             round: u64_of(&mut b)?,
             sent: Mono(u64_of(&mut b)?),
+            has_lost_quorum: flag(&mut b)?,
         },
         18 => Message::Pong {
             round: u64_of(&mut b)?,
@@ -324,6 +333,8 @@ mod tests {
                 PeerState::Following { leader: server },
                 PeerState::Elected { position },
                 PeerState::Leading { epoch },
+                PeerState::Suspecting { leader: server },
+                PeerState::LostQuorum { epoch },
             ];
             let file = Members::numbered(a as u16 % 4, 1);
             Status {
@@ -414,7 +425,8 @@ mod tests {
                 last,
             }),
             any::<u32>().prop_map(|e| Message::AckNewLeader { epoch: Epoch(e) }),
-            any::<[u64; 2]>().prop_map(|[round, sent]| Message::Ping {
+            any::<([u64; 2], bool)>().prop_map(|([round, sent], has_lost_quorum)| Message::Ping {
+                has_lost_quorum,
                 round,
                 sent: Mono(sent),
             }),

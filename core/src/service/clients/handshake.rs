@@ -31,11 +31,12 @@ impl ClientConnections {
             c.charge_requests();
             c.set_paused(conn, true, out.outbox);
         }
+        if self.rejects_handshakes() {
+            return self.close(conn, out.outbox);
+        }
+        self.await_leader(out.now.mono);
         if self.role.awaits_leader() {
-            if self.leader_wait.rejects_handshakes() {
-                return self.close(conn, out.outbox);
-            }
-            return self.await_leader(out.now.mono);
+            return;
         }
         if self.role.serves_writes() && !self.forwarder.has_credit() {
             self.report_reconnect(&request, out);

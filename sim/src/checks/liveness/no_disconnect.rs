@@ -184,4 +184,24 @@ mod tests {
         };
         loses_during(2, 0, refuse).assert_violates(Invariant::NoDisconnect);
     }
+
+    #[test]
+    fn follower_may_wait_on_a_dead_link_for_sync_limit() {
+        let mut script = Script::checking(Invariant::NoDisconnect);
+        let is_available = |script: &Script, id| {
+            let availability = &script.model().health().availability;
+            availability.servers[&ServerId(id)]
+                .available_since
+                .is_some()
+        };
+        script.elect(1, 1, &[2, 3]);
+        script.machine(1).breaks += 1;
+        script.wait_s(8);
+        script.hear(2, 1);
+        script.tick();
+        assert!(is_available(&script, 2));
+        assert!(!is_available(&script, 3));
+        script.wait_s(6);
+        assert!(is_available(&script, 3));
+    }
 }

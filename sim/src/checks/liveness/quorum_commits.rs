@@ -3,12 +3,15 @@
 //! Progress is required while every configuration that may be in force has a healthy quorum, and
 //! while the leader is available, even if its followers could not elect it again. The election deadline
 //! restarts when a fault hits the server that the voters are electing.
+//!
+//! A slow network is no excuse, but its deadline is measured in round trips.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::health::HealthModel;
+use crate::model::health::slow_network::SlowPeriod;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::{Exemption, ExemptionSet};
@@ -17,9 +20,15 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 use gamekeeper_runner::nemesis::LinkFault;
 
+/// The round trips within which a write commits on a slow network. An election takes about ten, its
+/// first attempt may be abandoned, and the suspicion before it and the commit take two each.
+const ROUND_TRIPS_PER_COMMIT_MAX: u64 = 24;
+
 #[derive(Default)]
 struct QuorumCommits {
     leaderless_since_ns: Option<u64>,
+    /// The last tick at which the ensemble had a leader without outstanding proposals.
+    idle_ns: u64,
 }
 
 inventory::submit!(Registration::new::<QuorumCommits>(
@@ -46,10 +55,18 @@ impl QuorumCommits {
     fn check(&mut self, now_ns: u64, model: &ClusterModel, findings: &mut Findings) {
         let health = model.health();
         let healthy_since_ns = health.must_commit_since();
+        if model.servers().leader().is_some() && model.progress().outstanding_since_ns().is_none() {
+            self.idle_ns = now_ns;
+        } else if let Some(period) = &health.slow_network.period {
+            self.check_slow_network(now_ns, period, model, findings);
+        }
         let Some((stall_ns, mut exemptions)) = self.stalled_since(now_ns, model) else {
             return;
         };
         if healthy_since_ns.is_none() {
+            if health.slow_network.period.is_some() {
+                return;
+            }
             exemptions = exemptions
                 | model
                     .voters()
@@ -71,6 +88,32 @@ impl QuorumCommits {
         };
         let is_in_time = now_ns - since_ns < health.bounds.election_ns;
         findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
+    }
+
+    fn check_slow_network(
+        &self,
+        now_ns: u64,
+        period: &SlowPeriod,
+        model: &ClusterModel,
+        findings: &mut Findings,
+    ) {
+        let committed_ns = model.progress().delivered_by.map_or(0, |it| it.at_ns);
+        let since_ns = period.since_ns.max(self.idle_ns).max(committed_ns);
+        let bound_ns =
+            ROUND_TRIPS_PER_COMMIT_MAX * period.round_trip_ns + model.health().bounds.request_ns;
+        findings.require(
+            Invariant::QuorumCommits,
+            now_ns - since_ns < bound_ns,
+            || {
+                let what = format!(
+                    "from {} to {} nothing was committed, although round trips took at most {}",
+                    seconds(since_ns),
+                    seconds(now_ns),
+                    seconds(period.round_trip_ns)
+                );
+                with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
+            },
+        );
     }
 
     /// Returns the start time of the current stall, if any. The ensemble is stalled while it has no
@@ -116,6 +159,7 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use gamekeeper_core::base::Zxid;
+    use gamekeeper_runner::plan::{Fault, Target};
 
     #[test]
     fn healthy_quorum_must_elect_a_leader() {
@@ -181,5 +225,29 @@ mod tests {
         };
         stalls(&[2, 3]).assert_violates(Invariant::QuorumCommits);
         stalls(&[2, 4]).assert_exempt(Invariant::QuorumCommits, Exemption::NoHealthyQuorum);
+    }
+
+    #[test]
+    fn jitter_is_an_excuse_only_beyond_a_third_of_sync_limit_or_with_another_fault() {
+        let stall = |extra_ms, other: Option<Fault>, seconds| {
+            let mut script = Script::checking(Invariant::QuorumCommits);
+            script.settle();
+            script.add_jitter(extra_ms);
+            if let Some(fault) = other {
+                script.inject(2, fault, 1);
+            }
+            script.event(1, proposed(z(1, 1), 0));
+            script.wait_s(seconds);
+            script
+        };
+        stall(700, None, 67).assert_holds(Invariant::QuorumCommits);
+        stall(700, None, 90).assert_violates(Invariant::QuorumCommits);
+        let target = Target::Server(2);
+        for script in [
+            stall(850, None, 600),
+            stall(700, Some(Fault::Pause { target }), 600),
+        ] {
+            script.assert_exempt(Invariant::QuorumCommits, Exemption::NoHealthyQuorum);
+        }
     }
 }

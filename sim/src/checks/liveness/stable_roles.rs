@@ -1,6 +1,7 @@
 //! `StableRoles`: a member keeps serving if it, its leader and a quorum have served together without a
 //! fault for as long as a cluster needs to become stable. Faults of other servers and links are no
 //! excuse, and neither is what the operator does to those. In a stable cluster, every server keeps serving.
+//! A slow network excuses one election, and another only after its faults have changed.
 //!
 //! `NoDisconnect` depends on this check, because it excuses a server that has left its role.
 
@@ -12,6 +13,7 @@ use crate::model::observation::{Fact, FactKind, Observation, Tick};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{Epoch, Event, ServerId};
+use gamekeeper_reports::rundir::seconds;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -20,6 +22,8 @@ struct StableRoles {
     serving: BTreeMap<ServerId, Tenure>,
     /// The latest epoch that any server has accepted.
     accepted: Epoch,
+    /// When the latest epoch was established.
+    established_ns: u64,
 }
 
 /// The service of one server in one epoch.
@@ -42,6 +46,12 @@ impl Check for StableRoles {
                 if !model.is_in_other_ensemble(seen.server()) =>
             {
                 self.accepted = self.accepted.max(*accepted);
+            }
+            Fact::Event(Event::Established { .. })
+                if !model.is_in_other_ensemble(seen.server()) =>
+            {
+                self.check_election(seen, model, findings);
+                self.established_ns = seen.at_ns;
             }
             Fact::Tick(tick) => {
                 self.check(seen.at_ns, tick, model, findings);
@@ -72,6 +82,26 @@ impl StableRoles {
                 with_cluster_state(records, model, &tick.outstanding)
             });
         }
+    }
+
+    fn check_election(
+        &self,
+        seen: &Observation<'_>,
+        model: &ClusterModel,
+        findings: &mut Findings,
+    ) {
+        let Some(period) = &model.health().slow_network.period else {
+            return;
+        };
+        let is_first = self.established_ns <= period.changed_ns;
+        findings.require(Invariant::StableRoles, is_first, || {
+            let what = format!(
+                "won the second election since {}, although round trips took at most {}",
+                seconds(period.changed_ns),
+                seconds(period.round_trip_ns)
+            );
+            with_cluster_state(vec![seen.cite(what)], model, &[])
+        });
     }
 
     /// Why a server of a cluster that is not stable may stop serving.
@@ -182,5 +212,37 @@ mod tests {
             script.event(3, Event::EpochAccepted(Epoch(2)));
         });
         script.assert_exempt(Invariant::StableRoles, Exemption::LaterEpoch);
+    }
+
+    #[test]
+    fn lasting_jitter_excuses_one_election() {
+        let mut script = Script::checking(Invariant::StableRoles);
+        script.settle();
+        script.add_jitter(700);
+        script.elect(2, 2, &[1, 3]);
+        script.wait_s(100);
+        script.assert_holds(Invariant::StableRoles);
+        script.elect(3, 3, &[1, 2]);
+        script.assert_violates(Invariant::StableRoles);
+    }
+
+    #[test]
+    fn a_short_partition_excuses_no_election_if_it_repeats_a_recent_one() {
+        let flap = |down_s: [u64; 2], up_s| {
+            let mut script = Script::checking(Invariant::StableRoles);
+            script.settle();
+            for (epoch, seconds) in (2..).zip(down_s) {
+                script.isolate_for_s(1, seconds);
+                script.elect(1, epoch, &[2, 3]);
+                script.wait_s(up_s);
+            }
+            script
+        };
+        flap([2, 2], 4).assert_violates(Invariant::StableRoles);
+        flap([2, 2], 18).assert_violates(Invariant::StableRoles);
+        flap([2, 2], 0).assert_holds(Invariant::StableRoles);
+        flap([2, 2], 21).assert_holds(Invariant::StableRoles);
+        flap([1, 2], 4).assert_holds(Invariant::StableRoles);
+        flap([3, 3], 4).assert_holds(Invariant::StableRoles);
     }
 }

@@ -1,5 +1,5 @@
 //! `TimelyExpiry`: an available leader expires a session one timeout after the last moment at which it
-//! *may* have learned of activity.
+//! *may* have learned of activity. The time in which it had no healthy quorum does not count.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -14,9 +14,15 @@ use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::Epoch;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
+use std::ops::Range;
 
 #[derive(Default)]
-struct TimelyExpiry;
+struct TimelyExpiry {
+    /// The intervals without an available leader, oldest first.
+    outages_ns: Vec<Range<u64>>,
+    /// The last tick with an available leader.
+    available_ns: u64,
+}
 
 inventory::submit!(Registration::new::<TimelyExpiry>(
     &[Invariant::TimelyExpiry],
@@ -28,6 +34,12 @@ impl Check for TimelyExpiry {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         let Fact::Tick(tick) = seen.fact else { return };
         let now_ns = seen.at_ns;
+        if let Some(since_ns) = model.health().availability.leader_since {
+            if self.available_ns < since_ns {
+                self.outages_ns.push(self.available_ns..since_ns);
+            }
+            self.available_ns = now_ns;
+        }
         let sessions = model.sessions();
         let has_unresponsive = sessions
             .open
@@ -53,6 +65,7 @@ impl Check for TimelyExpiry {
             since_ns: available_ns.max(stability.transfer_deadline_ns),
             decide_ns: late_ms * NS_PER_MS + bounds.renewal_ns + bounds.response_ns,
             commit_ns: bounds.request_ns,
+            outages_ns: &[],
         };
         // A stable cluster has no backlog, so it gets no extra time to commit.
         let stable = Deadline {
@@ -62,7 +75,16 @@ impl Check for TimelyExpiry {
             commit_ns: 0,
             ..available
         };
-        let what = [available, stable]
+        // Only a fault of the leader itself may restart the timeouts. Other outages suspend them.
+        let healthy_ns = availability.servers[&leader]
+            .healthy_since
+            .unwrap_or(now_ns);
+        let suspended = Deadline {
+            since_ns: healthy_ns.max(stability.transfer_deadline_ns),
+            outages_ns: &self.outages_ns,
+            ..available
+        };
+        let what = [available, stable, suspended]
             .into_iter()
             .find_map(|deadline| find_overdue(sessions, now_ns, epoch, deadline));
         let found = what.map(|it| {
@@ -78,12 +100,24 @@ impl Check for TimelyExpiry {
 
 /// How long a leader has to expire a session, in addition to the session's timeout.
 #[derive(Clone, Copy, Debug)]
-struct Deadline {
+struct Deadline<'a> {
     /// No timeout is assumed to have started before this time.
     since_ns: u64,
     decide_ns: u64,
     /// The further time to commit the decision.
     commit_ns: u64,
+    /// The intervals in which no timeout is assumed to have run, oldest first.
+    outages_ns: &'a [Range<u64>],
+}
+
+impl Deadline<'_> {
+    /// The end of a timeout that began at `start_ns`, or of the last outage if that is later.
+    fn timeout_end_ns(&self, start_ns: u64, timeout_ns: u64) -> u64 {
+        let overlap = |outage: &Range<u64>| outage.end.saturating_sub(outage.start.max(start_ns));
+        let suspended_ns: u64 = self.outages_ns.iter().map(overlap).sum();
+        let resumed_ns = self.outages_ns.last().map_or(0, |it| it.end);
+        resumed_ns.max(start_ns + timeout_ns + suspended_ns)
+    }
 }
 
 /// Describes a session that the leader of `epoch` should have expired by now.
@@ -91,7 +125,7 @@ fn find_overdue(
     sessions: &Sessions,
     now_ns: u64,
     epoch: Epoch,
-    deadline: Deadline,
+    deadline: Deadline<'_>,
 ) -> Option<String> {
     let tenure = sessions.tenures.get(&epoch)?;
     let last_pause = tenure.pauses.last();
@@ -100,7 +134,7 @@ fn find_overdue(
         let is_decided = session.is_closing || sessions.expiring.contains(&(epoch, **id));
         let slack_ns = deadline.decide_ns + u64::from(is_decided) * deadline.commit_ns;
         let start_ns = session.active_ns.max(running_ns).max(deadline.since_ns);
-        start_ns + session.timeout_ns_max + slack_ns < now_ns
+        deadline.timeout_end_ns(start_ns, session.timeout_ns_max) + slack_ns < now_ns
     })?;
     Some(format!(
         "has not expired session {:#x}, with a timeout of {}, although its client has been \
@@ -155,5 +189,17 @@ mod tests {
         };
         reported_by(2).assert_violates(Invariant::TimelyExpiry);
         reported_by(3).assert_holds(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn the_loss_of_the_quorum_suspends_a_timeout_but_does_not_restart_it() {
+        let mut script = abandoned();
+        script.machine(2).works = false;
+        script.run_s(8);
+        script.machine(2).works = true;
+        script.run_s(5);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(10);
+        script.assert_violates(Invariant::TimelyExpiry);
     }
 }

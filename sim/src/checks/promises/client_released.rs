@@ -8,6 +8,7 @@ use crate::checks::invariant::Invariant;
 use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
+use crate::scenario::move_ms;
 use crate::setup::exemption::Exemption;
 use gamekeeper_checker::history::Body;
 use gamekeeper_io::time::NS_PER_MS;
@@ -148,11 +149,16 @@ fn release_due(
                 "its disk had hung",
             )
         }
-        _ if is_isolation(cause) => (
-            cause.start_ns,
-            isolation_ms(run).max(2 * run.delays.leader_timeout_ms + timeout_ms / 4),
-            "it had reached no other server",
-        ),
+        _ if is_isolation(cause) => {
+            // The last renewal precedes the fault. The server's clock may run slow.
+            let lease_ms = timeout_ms.saturating_sub(move_ms(timeout_ms));
+            let kept_ms = lease_ms.min(timing.sync_limit * timing.tick_ms) * 101 / 100;
+            (
+                cause.start_ns,
+                isolation_ms(run).max(kept_ms),
+                "it had reached no other server",
+            )
+        }
         _ => return None,
     };
     Some((
@@ -170,11 +176,11 @@ mod tests {
     fn an_isolated_server_releases_its_clients() {
         let episode = || Episode::new(Invariant::ClientReleased, &[isolate(1, 100..150)]);
         episode()
-            .disconnect(109)
+            .disconnect(110)
             .end()
             .assert_holds(Invariant::ClientReleased);
         episode()
-            .disconnect(110)
+            .disconnect(111)
             .end()
             .assert_violates(Invariant::ClientReleased);
     }
@@ -221,5 +227,18 @@ mod tests {
         };
         after(99).assert_exempt(Invariant::ClientReleased, Exemption::OverlappingFaults);
         after(100).assert_violates(Invariant::ClientReleased);
+    }
+
+    #[test]
+    fn a_long_sync_limit_still_leaves_a_third_of_the_timeout_to_move() {
+        let release_at = |at_s| {
+            let faults = [isolate(1, 100..150)];
+            let episode = Episode::new_in(Invariant::ClientReleased, &faults, |it| {
+                it.settings.timing.sync_limit = 15
+            });
+            episode.disconnect(at_s).end()
+        };
+        release_at(120).assert_holds(Invariant::ClientReleased);
+        release_at(121).assert_violates(Invariant::ClientReleased);
     }
 }

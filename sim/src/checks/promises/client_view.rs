@@ -7,7 +7,7 @@ use crate::model::committed_log::CommittedLog;
 use crate::model::observation::{Fact, Observation};
 use crate::model::sessions::Sessions;
 use crate::record::client_records::cite;
-use crate::scenario::{Delays, Kind, Scenario, election_ms_max};
+use crate::scenario::{Delays, Kind, Scenario, election_ms_max, silence_memory_ms};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_checker::history::History;
 use gamekeeper_core::base::SessionId;
@@ -82,7 +82,9 @@ impl<'a> ClientView<'a> {
     /// connection. A cause that interrupts the servers' recovery prolongs the earlier causes. One
     /// that begins later does not, because it cannot keep the client from noticing them.
     pub fn causes_at(&self, at_ns: u64, notice_ms: u64) -> Vec<&'a Cause> {
-        let election_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
+        let timing = &self.scenario.settings.timing;
+        // A failover is slower until the leader timeout has returned to its base.
+        let election_ns = election_ms_max(timing).max(silence_memory_ms(timing)) * NS_PER_MS;
         let mut chain = Vec::new();
         let mut recovered_ns = 0;
         let mut settled_ns = 0;

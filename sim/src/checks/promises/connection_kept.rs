@@ -8,6 +8,7 @@ use crate::checks::invariant::Invariant;
 use crate::model::causes::{Cause, CauseKind, Severity};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
+use crate::scenario::move_ms;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source};
@@ -108,7 +109,12 @@ fn reason_to_keep(
     // The other servers cannot tell a power cut from a partition.
     if is_survivor && !is_failover || causes.iter().all(|it| it.severity() == Severity::Delay) {
         let short_ms = if !is_sole_voter {
-            (lost.timeout_ms / 4).min(sync_limit_ms / 2)
+            let current_ms = if causes.iter().all(|it| it.delays_peers()) {
+                sync_limit_ms * 7 / 8
+            } else {
+                sync_limit_ms / 2
+            };
+            tolerated_outage_ms(lost.timeout_ms).min(current_ms)
         } else if lost.since < lost.until {
             // The client has timed out by itself.
             lost.timeout_ms / 4
@@ -133,6 +139,13 @@ fn reason_to_keep(
         "only another server had stopped or handed over",
         exemptions | Exemption::LongOutage.when(!is_bridged),
     )
+}
+
+/// The outage that a session's lease outlasts. An idle client has used a third of its timeout when
+/// the outage begins, and must be left time to move. 65% is two thirds less the tolerated drift.
+fn tolerated_outage_ms(timeout_ms: u64) -> u64 {
+    let spare_ms = (timeout_ms * 65 / 100).saturating_sub(move_ms(timeout_ms));
+    spare_ms.max(timeout_ms / 4)
 }
 
 /// True if the cause still silences another server, for whose return the quorum need not wait. That
@@ -188,8 +201,8 @@ mod tests {
     #[test]
     fn only_a_long_partition_of_its_server_may_disconnect_a_client() {
         let faults = [isolate(1, 100..150)];
-        lose_at(104, &faults).assert_violates(Invariant::ConnectionKept);
-        lose_at(105, &faults).assert_exempt(Invariant::ConnectionKept, Exemption::LongOutage);
+        lose_at(108, &faults).assert_violates(Invariant::ConnectionKept);
+        lose_at(109, &faults).assert_exempt(Invariant::ConnectionKept, Exemption::LongOutage);
     }
 
     #[test]

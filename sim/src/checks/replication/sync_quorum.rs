@@ -98,9 +98,25 @@ mod tests {
         let synced = LeaderReply::Synced { id, upto: z(1, 0) };
         let mut script = Script::checking(Invariant::SyncQuorum);
         script.elect(1, 1, &[2, 3, 4]);
-        script.send(1, from, &Message::Ping { round: 1, sent });
+        script.send(
+            1,
+            from,
+            &Message::Ping {
+                round: 1,
+                sent,
+                has_lost_quorum: false,
+            },
+        );
         script.receive(1, 2, &Message::App(sync.encode()));
-        script.send(1, from, &Message::Ping { round: 2, sent });
+        script.send(
+            1,
+            from,
+            &Message::Ping {
+                round: 2,
+                sent,
+                has_lost_quorum: false,
+            },
+        );
         script.receive(1, from, &Message::Pong { round, sent });
         script.send(1, 2, &Message::App(synced.encode()));
         script

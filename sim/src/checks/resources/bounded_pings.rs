@@ -94,7 +94,15 @@ mod tests {
         let sent = Mono(0);
         for round in 0..20 {
             script.advance_ms(pause_ms);
-            script.send(1, 2, &Message::Ping { round, sent });
+            script.send(
+                1,
+                2,
+                &Message::Ping {
+                    round,
+                    sent,
+                    has_lost_quorum: false,
+                },
+            );
             if is_answered {
                 script.receive(1, 2, &Message::Pong { round, sent });
             }

@@ -158,7 +158,11 @@ mod tests {
             committed: zxid,
         };
         for heartbeat in [
-            Message::Ping { round: 1, sent },
+            Message::Ping {
+                round: 1,
+                sent,
+                has_lost_quorum: false,
+            },
             Message::Pong { round: 1, sent },
             Message::Ack { zxid },
             Message::Commit { zxid },

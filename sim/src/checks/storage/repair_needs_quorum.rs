@@ -1,26 +1,78 @@
-//! `RepairNeedsQuorum`: a server without its log changes no file until a leader has had a quorum
-//! without it.
+//! `RepairNeedsQuorum`: a server with missing, corrupt or unreadable files repairs them only if, since
+//! its process started, a quorum without it has responded to a leader. Until then it changes no file.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
-use crate::model::observation::{Fact, FactKind, Observation};
+use crate::model::observation::{Fact, FactKind, Observation, Step};
+use crate::model::quorum::is_quorum;
+use crate::setup::exemption::Exemption;
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{Event, ServerId};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
-struct RepairNeedsQuorum;
+struct RepairNeedsQuorum {
+    /// The recovering servers that a quorum may still need, each with the start of its process.
+    needed: BTreeMap<ServerId, u64>,
+}
 
 inventory::submit!(Registration::new::<RepairNeedsQuorum>(
     &[Invariant::RepairNeedsQuorum],
     Lifetime::Run,
-    &[FactKind::RanWithoutLog]
+    &[
+        FactKind::Started,
+        FactKind::StepEnded,
+        FactKind::Event,
+        FactKind::RanWithoutLog
+    ]
 ));
 
 impl Check for RepairNeedsQuorum {
-    fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {
-        if let Fact::RanWithoutLog { has_changed_files } = seen.fact {
-            findings.require(Invariant::RepairNeedsQuorum, !has_changed_files, || {
-                seen.cite("changed its files without its log, although no leader had a quorum")
+    fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
+        match seen.fact {
+            Fact::Started(_) => {
+                self.needed.insert(seen.server(), seen.at_ns);
+            }
+            Fact::StepEnded(step) if !self.needed.is_empty() => self.release(seen, step, model),
+            Fact::Event(Event::Recovered { condition, .. }) => {
+                let is_needed = self.needed.remove(&seen.server()).is_some();
+                if condition.lacks_data() {
+                    // A bootstrap needs every voter, so no leader can precede the repair of an import.
+                    let exemptions = Exemption::Bootstrap.when(model.ensembles().elections() == 0);
+                    let what =
+                        "repaired its files, although no leader had heard a quorum since its start";
+                    findings.require_unless(
+                        Invariant::RepairNeedsQuorum,
+                        exemptions,
+                        !is_needed,
+                        || seen.cite(what),
+                    );
+                }
+            }
+            Fact::RanWithoutLog { has_changed_files } => {
+                findings.require(Invariant::RepairNeedsQuorum, !has_changed_files, || {
+                    seen.cite("changed its files without its log, although no leader had a quorum")
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+impl RepairNeedsQuorum {
+    /// If this is a leader's step, forgets the servers without which that leader has heard a quorum.
+    fn release(&mut self, seen: &Observation<'_>, step: &Step<'_>, model: &ClusterModel) {
+        if let Role::Leading { .. } = step.server.role()
+            && let Some(configuration) = step.server.logged_configuration()
+        {
+            let links = &model.process(seen).links;
+            self.needed.retain(|&id, &mut started_ns| {
+                !is_quorum(configuration, |voter| {
+                    voter.server == seen.server()
+                        || voter.server != id && links.has_heard(voter.server, started_ns)
+                })
             });
         }
     }
@@ -30,6 +82,7 @@ impl Check for RepairNeedsQuorum {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::base::event::DiskCondition;
 
     #[test]
     fn files_must_be_unchanged() {
@@ -39,5 +92,25 @@ mod tests {
         script.assert_holds(Invariant::RepairNeedsQuorum);
         script.report_of(2, ran(true));
         script.assert_violates(Invariant::RepairNeedsQuorum);
+    }
+
+    #[test]
+    fn another_follower_must_have_responded_since_the_restart() {
+        let repair_after_hearing = |follower| {
+            let mut script = Script::checking(Invariant::RepairNeedsQuorum);
+            script.elect(1, 1, &[2, 3]);
+            script.hear(1, 3);
+            script.advance_ms(1);
+            script.restart(2, |_, _| ());
+            script.hear(1, follower);
+            let found = Found {
+                condition: DiskCondition::EpochsLost,
+                ..Found::default()
+            };
+            script.event(2, recovered(found));
+            script
+        };
+        repair_after_hearing(3).assert_holds(Invariant::RepairNeedsQuorum);
+        repair_after_hearing(2).assert_violates(Invariant::RepairNeedsQuorum);
     }
 }

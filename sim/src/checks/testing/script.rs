@@ -32,7 +32,8 @@ use gamekeeper_core::server::{Input, Output, ServerConfig};
 use gamekeeper_core::txn::Txn;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Cluster, Evaluations};
-use gamekeeper_runner::nemesis::Health;
+use gamekeeper_runner::nemesis::{Health, Injected};
+use gamekeeper_runner::plan::{Direction, Fault, Target};
 use gamekeeper_server::HostConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -171,6 +172,42 @@ impl Script {
         self.observe(&Observation::of(self.source(id), fact));
     }
 
+    /// Elects server 1, and waits until the cluster is stable.
+    pub fn settle(&mut self) {
+        self.elect(1, 1, &[2, 3]);
+        self.wait_s(30);
+    }
+
+    /// Gives all voters jitter for an hour.
+    pub fn add_jitter(&mut self, extra_ms: u64) {
+        for id in 1..=self.model().scenario().cluster.voters {
+            let target = Target::Server(id);
+            let extra_us = 1000 * extra_ms;
+            self.inject(id, Fault::LatencySpike { target, extra_us }, 3_600);
+            self.machine(id).works = false;
+        }
+        self.tick();
+    }
+
+    /// Isolates a server, and waits until that fault ends.
+    pub fn isolate_for_s(&mut self, id: u16, seconds: u64) {
+        let target = Target::Server(id);
+        let direction = Direction::Both;
+        self.inject(id, Fault::Isolate { target, direction }, seconds);
+        self.machine(id).works = false;
+        self.wait_s(seconds);
+        self.machine(id).works = true;
+    }
+
+    /// Reports a fault of one server, but not its effect on the machine.
+    pub fn inject(&mut self, id: u16, fault: Fault, seconds: u64) {
+        self.report(Fact::FaultInjected(&Injected {
+            fault,
+            servers: vec![id],
+            during_ns: self.now_ns..self.now_ns + 1_000 * seconds * NS_PER_MS,
+        }));
+    }
+
     pub fn deploy(&mut self, change: impl FnOnce(&mut Deployment)) {
         let mut deployment = self.model().deployment().clone();
         change(&mut deployment);
@@ -307,6 +344,12 @@ impl Script {
 
     pub fn send(&mut self, id: u16, to: u16, message: &Message) {
         self.emit(id, &[message_to(to, message)]);
+    }
+
+    /// Lets some bytes arrive on a link.
+    pub fn hear(&mut self, id: u16, from: u16) {
+        let link = link_to(from);
+        self.step(id, Input::LinkActive { link }, &[]);
     }
 
     pub fn receive(&mut self, id: u16, from: u16, message: &Message) {

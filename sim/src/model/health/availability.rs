@@ -5,7 +5,7 @@
 
 use super::healthy_quorum::HealthyQuorum;
 use super::machines::Machines;
-use crate::model::servers::Servers;
+use crate::model::servers::{ServerModel, Servers};
 use crate::scenario::{RESPONSE_MS_MIN, TIMEOUT_TICKS_MAX};
 use crate::setup::deployment::Deployment;
 use crate::setup::exemption::{Exemption, ExemptionSet};
@@ -22,6 +22,8 @@ pub struct ServerAvailability {
     snapshots: u64,
     /// A fault has broken the server's connections since the previous tick.
     pub is_broken: bool,
+    /// When a fault last broke the server's connections.
+    broken_ns: Option<u64>,
     /// The time at which the server became healthy.
     pub healthy_since: Option<u64>,
     /// The time since which no fault has affected the server's open connections. `reachable_since` is the
@@ -106,6 +108,9 @@ impl Availability {
             let history = self.servers.entry(server).or_default();
             history.is_broken =
                 std::mem::replace(&mut history.breaks, health.breaks) != health.breaks;
+            if history.is_broken {
+                history.broken_ns = Some(now_ns);
+            }
             let is_responsive = (health.works || health.is_refusing)
                 && !history.is_broken
                 && deployment.moving != Some(server)
@@ -123,6 +128,25 @@ impl Availability {
                     .insert((server, ServerId(*other)), now_ns);
             }
         }
+    }
+
+    /// True if a recent fault may have broken a learner's link unnoticed, and nothing arrives on it.
+    /// The learner cannot distinguish that link from a slow one until `syncLimit` has passed.
+    fn may_await_dead_link(&self, learner: &ServerModel, leader: ServerId) -> bool {
+        let delays = &self.bounds.delays;
+        let faults_ns = [
+            self.servers[&learner.id].broken_ns,
+            self.servers[&leader].broken_ns,
+            self.link_fault_ns.get(&(learner.id, leader)).copied(),
+        ];
+        let notice_ns = self.bounds.sync_limit_ns + delays.aftermath_ms() * NS_PER_MS;
+        let is_recent = |ns: u64| self.tick_ns < ns + notice_ns;
+        let expected_ns = self
+            .tick_ns
+            .saturating_sub(delays.leader_timeout_ms * NS_PER_MS);
+        learner.id != leader
+            && faults_ns.into_iter().flatten().any(is_recent)
+            && !learner.process.links.has_heard(leader, expected_ns)
     }
 
     fn update_availability(&mut self, now_ns: u64, quorum: &HealthyQuorum, servers: &Servers) {
@@ -146,6 +170,7 @@ impl Availability {
             has_role
                 && is_responsive_for(server, recovered_ns)
                 && is_linked_for(server, leader, recovered_ns)
+                && !self.may_await_dead_link(&servers[server], leader)
         };
         let leader = servers.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))

@@ -4,6 +4,7 @@ pub mod availability;
 pub mod healthy_quorum;
 pub mod learners;
 pub mod machines;
+pub mod slow_network;
 pub mod stability;
 
 use super::observation::Tick;
@@ -16,6 +17,7 @@ use availability::Availability;
 use healthy_quorum::HealthyQuorum;
 use learners::HealthyLearners;
 use machines::Machines;
+use slow_network::SlowNetwork;
 use stability::{Stability, is_free_of_faults};
 
 pub struct HealthModel {
@@ -24,6 +26,7 @@ pub struct HealthModel {
     pub quorum: HealthyQuorum,
     pub availability: Availability,
     pub stability: Stability,
+    pub slow_network: SlowNetwork,
     pub learners: HealthyLearners,
 }
 
@@ -35,6 +38,7 @@ impl HealthModel {
             quorum: HealthyQuorum::default(),
             availability: Availability::new(bounds),
             stability: Stability::new(bounds),
+            slow_network: SlowNetwork::new(bounds),
             learners: HealthyLearners::default(),
         }
     }
@@ -64,6 +68,8 @@ impl HealthModel {
         let has_fault = !is_free_of_faults(machines, &self.availability, servers);
         self.stability
             .tick(now_ns, tick, has_fault, voters.ensembles, probes);
+        self.slow_network
+            .tick(now_ns, tick, machines, &self.stability, servers, voters);
         self.learners
             .tick(now_ns, tick, &self.bounds, machines, servers, voters);
     }
@@ -71,6 +77,7 @@ impl HealthModel {
     /// Withdraws what only further ticks could keep true.
     pub(super) fn end(&mut self) {
         self.stability.is_stable = false;
+        self.slow_network.period = None;
         self.learners.settled.clear();
     }
 }

@@ -14,6 +14,8 @@ use gamekeeper_world::random::{RandomStream, fork};
 use gamekeeper_world::{DiskControl, DiskFault};
 
 const ROUNDS_MAX: u64 = 4;
+/// Share of the incidents in which the followers vanish without closing their links to the leader.
+const UNNOTICED_PERMILLE: u64 = 500;
 
 impl Conductor {
     /// Runs the scenario's incident, if it has one. Returns false if the run ends here, because it
@@ -48,6 +50,17 @@ impl Conductor {
         self.stream.report(Fact::Incident(true));
 
         let rng = &mut fork(self.scenario.seed, "incident");
+        if let Some(leader) = self.choose_unaware_leader() {
+            for &server in desired.voters.iter().filter(|id| **id != leader) {
+                self.drop_links_silently(server, leader);
+                self.restart_on_bad_disk(server, rng);
+            }
+            self.run_until(self.world.now_ns() + election_ms / 2 * NS_PER_MS)
+                .await;
+            if self.stream.is_violated() {
+                return false;
+            }
+        }
         for _ in 0..rng.range(1, ROUNDS_MAX) {
             let permille = rng.pick(&[300, 600, 1000, 1000]);
             for server in desired.members() {
@@ -87,13 +100,20 @@ impl Conductor {
         let rng = &mut fork(self.scenario.seed, "unmounted logs");
         let mut voters = Vec::from_iter(self.stream.model().deployment().desired.voters.clone());
         rng.shuffle(&mut voters);
+        let unaware_leader = self.choose_unaware_leader();
+        voters.sort_by_key(|id| Some(*id) != unaware_leader);
         let spared_max = voters.len() as u64 / 2;
-        let spared_count = rng.range(0, 2 * spared_max).min(spared_max);
+        let spared_min = u64::from(unaware_leader.is_some());
+        let spared_count = rng.range(0, 2 * spared_max).max(spared_min).min(spared_max);
         let (spared, affected) = voters.split_at(spared_count as usize);
         if !affected.iter().all(|id| may_lose_log(&self.disk(*id))) {
             return true;
         }
-        let pause_ms = rng.range(0, 1) * rng.range(1, election_ms);
+        let pause_ms = if unaware_leader.is_none() && rng.chance(700) {
+            rng.range(1, election_ms)
+        } else {
+            0
+        };
         for server in spared.iter().filter(|_| pause_ms > 0) {
             let target = Target::Server(server.0);
             self.inject_now(pause_ms, Fault::Pause { target });
@@ -101,6 +121,9 @@ impl Conductor {
         let mut mounted = Vec::new();
         let mut unmounted = Vec::new();
         for &server in affected {
+            if let Some(leader) = unaware_leader {
+                self.drop_links_silently(server, leader);
+            }
             self.cut_power(server, rng);
             let disk = self.disk(server);
             mounted.push(disk.image());
@@ -125,6 +148,22 @@ impl Conductor {
         }
         self.end_faults();
         self.await_members("the logs were remounted").await
+    }
+
+    /// Returns the leader, if it is to keep running without noticing that its followers restart.
+    fn choose_unaware_leader(&self) -> Option<ServerId> {
+        let model = self.stream.model();
+        let is_chosen = model.deployment().desired.voters.len() > 1
+            && fork(self.scenario.seed, "unnoticed incident").chance(UNNOTICED_PERMILLE);
+        model.servers().leader().filter(|_| is_chosen)
+    }
+
+    /// Leaves the leader with half-open links. A power cut alone would not, because the rebooted
+    /// machine resets them.
+    fn drop_links_silently(&mut self, server: ServerId, leader: ServerId) {
+        let target = Target::Server(server.0);
+        let other = Target::Server(leader.0);
+        self.inject_now(0, Fault::HalfOpen { target, other });
     }
 
     fn cut_power(&mut self, server: ServerId, rng: &mut RandomStream) {

@@ -157,7 +157,7 @@ impl Leader {
         for link in self.links_at(SyncStage::UpToDate) {
             local.send(link, Message::Successor(handover.successor), out);
         }
-        self.ping(now, out);
+        self.ping(local, now, out);
         self.handover = Some(Handover {
             announced_in: Some(self.round),
             ..handover

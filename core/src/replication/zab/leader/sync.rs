@@ -41,7 +41,7 @@ impl Leader {
 
     /// Once the accepted epochs of a quorum are known, chooses a greater one (ZOOKEEPER-1343). This server
     /// and the learners store it concurrently; each promise counts only once it is durable.
-    pub fn choose_epoch(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+    pub fn choose_epoch(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let is_known = |voter| voter == local.replica() || self.learner(voter).is_some();
         if self.phase != LeaderPhase::Discovery || !local.voters().is_quorum(is_known) {
             return;
@@ -61,6 +61,7 @@ impl Leader {
         let epoch = Epoch(highest.0 + 1);
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
+        self.progress_at = now.mono;
         local.save(|record| record.accepted = epoch, out);
         for link in self.links_at(SyncStage::InfoReceived) {
             self.send_leader_info(local, link, out);

@@ -1,0 +1,323 @@
+//! The failure detector, which judges the silence of a learner's leader or of a leader's quorum.
+//!
+//! Its timeout adapts, as in the eventually perfect detector of Chandra and Toueg (JACM 1996): a
+//! silence that ends was no failure, so the detector tolerates longer ones for a while. Any constant
+//! would either slow down every failover, or cause endless elections on some network.
+//!
+//! Invariant: [`Contact::Live`] does not depend on the adapted timeout. Repairs, session expiry and
+//! the deadlines of connections rely on that.
+
+use super::ZabConfig;
+use crate::base::time::NS_PER_MS;
+use crate::base::{Mono, ProcessId};
+use std::collections::VecDeque;
+
+/// The timeout is this multiple of the longest recent silence. It must exceed two, because TCP
+/// doubles a silence with each lost retransmission.
+const TOLERANCE: u64 = 3;
+
+/// A silence is recent for this many ticks, or for twice `syncLimit` if that is longer.
+const MEMORY_TICKS_MIN: u64 = 10;
+
+/// The detector's verdict on the current silence.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Contact {
+    /// The silence is shorter than the [leader timeout](ZabConfig::leader_timeout_ms).
+    Live,
+    /// The silence is longer, but a slow network or a pause of this server may explain it.
+    Late,
+    /// The silence has reached the adapted timeout.
+    Suspected,
+}
+
+/// The time since the last heartbeat.
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    heard_at: Mono,
+    polled_at: Mono,
+    /// The length at `polled_at`, without the pauses of this server.
+    length_ns: u64,
+    /// The adapted timeout as of the last heartbeat.
+    timeout_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct EndedSilence {
+    length_ns: u64,
+    forget_at: Mono,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct FailureDetector {
+    timeout_ns_min: u64,
+    timeout_ns_max: u64,
+    ping_ns: u64,
+    memory_ms: u64,
+    /// `None` while this server expects no heartbeats.
+    silence: Option<Silence>,
+    contact: Contact,
+    /// The recent silences that raise the timeout. Each is older and longer than the next.
+    ended: VecDeque<EndedSilence>,
+    /// The last leader that this server has left during a silence, and when that silence began.
+    abandoned: Option<(ProcessId, Mono)>,
+}
+
+impl FailureDetector {
+    pub fn new(config: &ZabConfig) -> FailureDetector {
+        FailureDetector {
+            timeout_ns_min: config.leader_timeout_ms() * NS_PER_MS,
+            timeout_ns_max: config.sync_limit_ms().saturating_mul(NS_PER_MS),
+            ping_ns: config.ping_ms() * NS_PER_MS,
+            memory_ms: (2 * config.sync_limit).max(MEMORY_TICKS_MIN) * config.tick_ms,
+            silence: None,
+            contact: Contact::Live,
+            ended: VecDeque::new(),
+            abandoned: None,
+        }
+    }
+
+    /// The verdict of the last poll.
+    pub fn contact(&self) -> Contact {
+        self.contact
+    }
+
+    /// The adapted timeout for a silence that begins at `now`, between the leader timeout and
+    /// `syncLimit`.
+    pub fn timeout_ms(&self, now: Mono) -> u64 {
+        let longest = self.ended.iter().find(|ended| now < ended.forget_at);
+        let tolerated_ns = longest.map_or(0, |ended| TOLERANCE * ended.length_ns);
+        tolerated_ns.clamp(self.timeout_ns_min, self.timeout_ns_max) / NS_PER_MS
+    }
+
+    /// For how long the next heartbeat has been due, without the pauses of this server. Returns
+    /// `None` until the silence has lasted the leader timeout.
+    pub fn overdue_ns(&self, now: Mono) -> Option<u64> {
+        let silence = self.silence.as_ref().filter(|it| self.late_at(it) <= now)?;
+        Some(self.length_ns(silence, now).saturating_sub(self.ping_ns))
+    }
+
+    /// The time by which the caller must poll. Any further delay counts as a pause of this server.
+    pub fn deadline(&self) -> Option<Mono> {
+        let silence = self.silence.as_ref()?;
+        let polled_ns = silence.polled_at.0;
+        let pause_at = Mono(polled_ns + self.poll_ns_max());
+        Some(match self.contact {
+            Contact::Live => pause_at.min(self.late_at(silence)),
+            Contact::Late => pause_at.min(Mono(polled_ns + silence.timeout_ns - silence.length_ns)),
+            Contact::Suspected => pause_at,
+        })
+    }
+
+    /// False shortly after a heartbeat. The caller may then skip the poll, which keeps the detector off
+    /// the commit path.
+    pub fn is_poll_due(&self, now: Mono) -> bool {
+        self.silence
+            .as_ref()
+            .is_none_or(|silence| silence.heard_at.0 + self.ping_ns / 4 <= now.0)
+    }
+
+    /// Updates the verdict, given the time of the last heartbeat. The first poll of a role counts
+    /// as a heartbeat.
+    pub fn poll(&mut self, heard_at: Mono, now: Mono) {
+        let silence = match self.silence {
+            None => self.begin_silence(now, 0, now),
+            Some(old) if old.heard_at < heard_at => {
+                let total_ns = self.length_ns(&old, now);
+                let since_ns = total_ns.min(now.0 - heard_at.0);
+                self.record_ended(total_ns - since_ns, now);
+                self.begin_silence(heard_at, since_ns, now)
+            }
+            Some(old) => Silence {
+                polled_at: now,
+                length_ns: self.length_ns(&old, now),
+                ..old
+            },
+        };
+        self.contact = if silence.timeout_ns <= silence.length_ns {
+            Contact::Suspected
+        } else if self.late_at(&silence) <= now {
+            Contact::Late
+        } else {
+            Contact::Live
+        };
+        self.silence = Some(silence);
+    }
+
+    /// Stops expecting heartbeats, because the role has ended. The timeout remains, because the next
+    /// role uses the same network.
+    pub fn stop(&mut self) {
+        self.silence = None;
+        self.contact = Contact::Live;
+    }
+
+    /// Like [`FailureDetector::stop`], for a learner that leaves `leader`.
+    pub fn abandon(&mut self, leader: ProcessId, now: Mono) {
+        if let Some(silence) = self.silence.filter(|_| self.contact != Contact::Live) {
+            let began_at = Mono(now.0 - self.length_ns(&silence, now));
+            self.abandoned = Some((leader, began_at));
+        }
+        self.stop();
+    }
+
+    /// Records that a status has arrived. If its sender is the abandoned leader, that leader was
+    /// only slow. Without this rule, silences that cause elections would never raise the timeout.
+    pub fn record_status(&mut self, sender: ProcessId, now: Mono) {
+        if let Some((_, began_at)) = self.abandoned.take_if(|(leader, _)| *leader == sender) {
+            self.record_ended(now.0 - began_at.0, now);
+        }
+    }
+
+    fn record_ended(&mut self, length_ns: u64, now: Mono) {
+        // A silence that no timeout would have tolerated is no reason to delay the next failover.
+        if self.timeout_ns_min < TOLERANCE * length_ns && length_ns < self.timeout_ns_max {
+            self.ended
+                .retain(|older| older.length_ns > length_ns && now < older.forget_at);
+            self.ended.push_back(EndedSilence {
+                length_ns,
+                forget_at: now.plus_ms(self.memory_ms),
+            });
+        }
+    }
+
+    fn begin_silence(&self, heard_at: Mono, length_ns: u64, now: Mono) -> Silence {
+        Silence {
+            heard_at,
+            polled_at: now,
+            length_ns,
+            timeout_ns: self.timeout_ms(now) * NS_PER_MS,
+        }
+    }
+
+    fn late_at(&self, silence: &Silence) -> Mono {
+        Mono(silence.heard_at.0 + self.timeout_ns_min)
+    }
+
+    fn length_ns(&self, silence: &Silence, now: Mono) -> u64 {
+        let elapsed_ns = now.0.saturating_sub(silence.polled_at.0);
+        silence.length_ns + elapsed_ns.min(self.poll_ns_max())
+    }
+
+    /// The longest time between two polls. A punctual ping arrives sooner and saves the timer, and
+    /// this part of a pause is too short to raise the timeout.
+    fn poll_ns_max(&self) -> u64 {
+        self.ping_ns * 3 / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replication::zab::test_cluster::TestCluster;
+
+    /// A detector with a leader timeout of 1 s, a `syncLimit` of 10 s and a ping every 200 ms.
+    struct Watch {
+        detector: FailureDetector,
+        heard_at: Mono,
+        now: Mono,
+    }
+
+    impl Watch {
+        fn new() -> Watch {
+            let config = ZabConfig {
+                tick_ms: 2_000,
+                sync_limit: 5,
+                session_ms_min: 4_000,
+                ..TestCluster::new(3, 0).config
+            };
+            let mut watch = Watch {
+                detector: FailureDetector::new(&config),
+                heard_at: Mono(0),
+                now: Mono(0),
+            };
+            watch.hear();
+            watch
+        }
+
+        fn hear(&mut self) {
+            self.heard_at = self.now;
+            self.detector.poll(self.heard_at, self.now);
+        }
+
+        /// Lets time pass without a heartbeat, and polls only at the deadlines.
+        fn wait(&mut self, ms: u64) -> Contact {
+            self.now = self.now.plus_ms(ms);
+            while let Some(at) = self.detector.deadline().filter(|at| *at <= self.now) {
+                assert!(self.detector.is_poll_due(at));
+                self.detector.poll(self.heard_at, at);
+            }
+            self.detector.contact()
+        }
+
+        /// Ends silences of these lengths, and returns the timeout.
+        fn hear_after(&mut self, silences_ms: &[u64]) -> u64 {
+            for &ms in silences_ms {
+                self.wait(ms);
+                self.hear();
+            }
+            self.detector.timeout_ms(self.now)
+        }
+    }
+
+    #[test]
+    fn on_a_calm_network_suspicion_begins_at_the_leader_timeout() {
+        let mut watch = Watch::new();
+        watch.hear_after(&[200; 10]);
+        assert_eq!(watch.wait(999), Contact::Live);
+        assert_eq!(watch.wait(1), Contact::Suspected);
+        watch.hear();
+        assert_eq!(watch.detector.contact(), Contact::Live);
+    }
+
+    #[test]
+    fn an_ended_silence_delays_suspicion_but_not_lateness() {
+        let mut watch = Watch::new();
+        watch.hear_after(&[2_000]);
+        assert_eq!(watch.wait(999), Contact::Live);
+        assert_eq!(watch.detector.overdue_ns(watch.now), None);
+        assert_eq!(watch.wait(1), Contact::Late);
+        assert_eq!(watch.detector.overdue_ns(watch.now), Some(800 * NS_PER_MS));
+        assert_eq!(watch.wait(4_999), Contact::Late);
+        assert_eq!(watch.wait(1), Contact::Suspected);
+    }
+
+    #[test]
+    fn the_timeout_stays_between_the_leader_timeout_and_sync_limit() {
+        for (silence_ms, timeout_ms) in [(300, 1_000), (9_999, 10_000), (10_000, 1_000)] {
+            assert_eq!(Watch::new().hear_after(&[silence_ms]), timeout_ms);
+        }
+    }
+
+    #[test]
+    fn each_silence_is_forgotten_after_twenty_seconds() {
+        let mut watch = Watch::new();
+        assert_eq!(watch.hear_after(&[500, 2_000, 1_000]), 6_000);
+        assert_eq!(watch.hear_after(&[200; 94]), 6_000);
+        assert_eq!(watch.hear_after(&[200]), 3_000);
+        assert_eq!(watch.hear_after(&[200; 5]), 1_000);
+    }
+
+    #[test]
+    fn a_pause_of_this_server_causes_neither_suspicion_nor_a_longer_timeout() {
+        let mut watch = Watch::new();
+        watch.now = watch.now.plus_ms(5_000);
+        watch.detector.poll(watch.heard_at, watch.now);
+        assert_eq!(watch.detector.contact(), Contact::Late);
+        assert_eq!(watch.hear_after(&[0]), 1_000);
+    }
+
+    #[test]
+    fn an_abandoned_leader_raises_the_timeout_only_if_it_was_silent_and_returns() {
+        let leader = ProcessId::new(1);
+        let timeout_ms = |silent_ms, sender| {
+            let mut watch = Watch::new();
+            watch.wait(silent_ms);
+            watch.detector.abandon(leader, watch.now);
+            watch.wait(1_000);
+            watch.detector.record_status(sender, watch.now);
+            watch.detector.timeout_ms(watch.now)
+        };
+        assert_eq!(timeout_ms(1_000, leader), 6_000);
+        assert_eq!(timeout_ms(1_000, ProcessId::new(2)), 1_000);
+        assert_eq!(timeout_ms(100, leader), 1_000);
+    }
+}
