@@ -61,6 +61,16 @@ check_simulator() {
     MODES="debug-jobs-2 debug-alone" nice -n 19 ci/simulator/determinism.sh 2
 }
 
+check_availability() {
+    step "availability under faults, compared with ZooKeeper"
+    if [ "$(uname -sm)" != "Linux x86_64" ]; then
+        echo "check.sh: SKIPPED, because sim-exec needs x86-64 Linux" >&2
+        return
+    fi
+    nice -n 19 ci/twin/compare.py --binaries "$binaries" \
+        isolate-leader-20 link-leader-follower-20 one-down-pause-3 flap-all-2-in-6 latency-all-0.7
+}
+
 lint() {
     step "lints"
     # With the same setting as the tests, Cargo reuses their procedural macros and build scripts.
@@ -92,6 +102,7 @@ fi
 # get the remaining CPU time.
 {
     check_simulator
+    check_availability
     lint
 } >"$binaries/background.log" 2>&1 &
 checking_in_background=$!

@@ -38,7 +38,7 @@ jobs:
           - parts: waits load hostile
           - parts: crashes faults disks memory
           - parts: changes leaders upgrade
-          - parts: imports takeover compare
+          - parts: imports takeover compare availability
           - parts: deployments kerberos
           # Harness
           - parts: filesystems tcp portable

@@ -94,6 +94,14 @@ run_takeover() {
 part compare "Compare the responses to random requests with Apache ZooKeeper's"
 run_compare() { step compare ci/server/compare.sh "$first" "$(scaled 20 2)"; }
 
+part availability "Compare what clients observe under faults with Apache ZooKeeper's recorded figures"
+run_availability() {
+    install_packages python3
+    build_release
+    step availability ci/twin/compare.py --binaries "$target/release" --out "$reports/availability-kept"
+    publish availability
+}
+
 part deployments "Start ensembles from the configurations that deployment tools generate"
 run_deployments() {
     install_apache krb5-admin-server krb5-kdc openssl
