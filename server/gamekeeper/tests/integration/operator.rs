@@ -323,15 +323,15 @@ async fn every_dashboard_series_changes_under_load() {
     while digest(follower).is_null() {}
     assert_eq!(digest(http), digest(follower));
 
+    let elections = series(http)["looking_count"];
     for other in 1..3 {
         servers[(leader + other) % 3].send("-STOP");
     }
     while get(http, "/readyz").0 == 200 {}
-    let srvr = server.ask("srvr");
-    assert!(
-        srvr.contains("Mode: leader"),
-        "the leader has stepped down: {srvr}"
-    );
+    while server.ask("srvr").contains("Mode: leader") {}
+    let after = series(http);
+    assert_eq!(after["looking_count"], elections, "it has stepped down");
+    assert!(!after.contains_key("leader_uptime"));
 }
 
 #[tokio::test]
