@@ -75,6 +75,11 @@ PLANS = [
     Plan("stuck-leader-20", "The leader's disk hangs for 20 s", inject("stuck-disk", LEADER, 20)),
     Plan("isolate-follower-8", "A follower is isolated for 8 s", inject("isolate", FOLLOWER, 8)),
     Plan(
+        "unplug-follower-3",
+        "A follower reaches neither its peers nor its clients for 3 s",
+        inject("isolate", FOLLOWER, 3) + inject("partition-clients", FOLLOWER, 3),
+    ),
+    Plan(
         "link-leader-follower-20",
         "The leader's link to one follower drops for 20 s",
         [Step(at_ms=0, for_ms=20_000, fault={"kind": "partition-link", "a": "leader", "b": "follower 1"})],
