@@ -53,8 +53,9 @@ pub enum DiskFault {
     /// The sync of a file fails (row D5). Each pending write is kept or dropped at random, and none
     /// remains pending.
     SyncError,
-    /// The sync of the directory fails with `EIO` or `ENOSPC`. Each pending directory change is kept
-    /// or dropped at random.
+    /// The sync of the directory fails with `EIO` or `ENOSPC`. The volume then either continues with
+    /// its directory changes still pending, or fails every write until it is remounted. The remount
+    /// follows the end of the process, and acts as a power loss.
     SyncDirError,
     /// A write fails without writing anything (row D6).
     WriteError,
@@ -111,6 +112,8 @@ pub(super) struct Directory {
     sessions: u64,
     operations: u64,
     power_losses: u64,
+    /// See [`DiskFault::SyncDirError`].
+    needs_remount: bool,
     stuck_since_ns: Option<u64>,
     stuck_ns: u64,
     extra_ns: u64,
@@ -138,6 +141,7 @@ impl Directory {
             sessions: 0,
             operations: 0,
             power_losses: 0,
+            needs_remount: false,
             stuck_since_ns: None,
             stuck_ns: 0,
             extra_ns: 0,
@@ -298,6 +302,10 @@ impl Directory {
     }
 
     fn perform(&mut self, op: &DiskOp, key: Key) -> Result<DiskValue, Error> {
+        let is_read = matches!(op, DiskOp::Read { .. } | DiskOp::List | DiskOp::Space);
+        if self.needs_remount && !is_read {
+            return Err(Error::Io);
+        }
         if let Some((fault, file)) = fault_without_effect(op)
             && self.take_armed_fault(fault, file)
         {
@@ -409,7 +417,7 @@ impl Directory {
 
     fn sync_dir(&mut self, key: Key) -> Result<DiskValue, Error> {
         if self.take_armed_fault(DiskFault::SyncDirError, "") {
-            self.store.fail_sync_dir(|nth| key.and(nth).chance(500));
+            self.needs_remount = key.and(0).chance(500);
             let is_full = key.and(u64::MAX).chance(500);
             return Err(if is_full { Error::NoSpace } else { Error::Io });
         }
@@ -460,11 +468,19 @@ impl Directory {
                 self.execute_op(env, at_ns, first);
             }
         }
+        if std::mem::take(&mut self.needs_remount) {
+            self.lose_unsynced(env);
+        }
     }
 
     /// Handles a power loss (row D2).
     pub(super) fn lose_power(&mut self, env: &mut Env<'_>) {
         self.process_died(env);
+        self.lose_unsynced(env);
+    }
+
+    /// Keeps, drops or tears each change that is not durable.
+    fn lose_unsynced(&mut self, env: &mut Env<'_>) {
         self.power_losses += 1;
         let key = self.key.and(u64::MAX).and(self.power_losses);
         let lost: BTreeSet<String> = self.store.lose_power(key).into_iter().collect();

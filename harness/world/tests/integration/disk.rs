@@ -288,16 +288,35 @@ fn armed_fault_waits_for_a_matching_file() {
         bench.ok(create("log.1")).await;
         assert_eq!(bench.run(sync("log.1")).await, Err(DiskError::Io));
         bench.ok(sync("log.1")).await;
-        let mut errors = Vec::new();
-        for _ in 0..16 {
-            bench.control().arm(DiskFault::SyncDirError, "");
-            errors.push(bench.run(DiskOp::SyncDir).await.unwrap_err());
-        }
-        assert!(errors.contains(&DiskError::Io) && errors.contains(&DiskError::NoSpace));
         bench.control().arm(DiskFault::ReadError, "log.");
         assert_eq!(bench.read("log.1").await, Err(DiskError::Io));
         assert_eq!(bench.read("log.1").await, Ok(vec![]));
     });
+}
+
+#[test]
+fn d5_failed_directory_sync_leaves_names_pending_or_needs_a_remount() {
+    let outcome = |seed| {
+        with_bench(seed, async |mut bench: Bench| {
+            bench.ok(create("a")).await;
+            bench.control().arm(DiskFault::SyncDirError, "");
+            let error = bench.run(DiskOp::SyncDir).await.unwrap_err();
+            assert_eq!(bench.control().durable_bytes("a"), None);
+            let continues = bench.run(create("b")).await.is_ok();
+            assert_eq!(bench.run(DiskOp::SyncDir).await.is_ok(), continues);
+            assert_eq!(bench.control().durable_bytes("a").is_some(), continues);
+            bench.world.crash(bench.host);
+            bench.boot().await;
+            bench.ok(DiskOp::SyncDir).await;
+            (error, continues, bench.read("a").await.is_ok())
+        })
+    };
+    let outcomes = Vec::from_iter((0..60).map(outcome));
+    for error in [DiskError::Io, DiskError::NoSpace] {
+        for (continues, has_name) in [(true, true), (false, true), (false, false)] {
+            assert!(outcomes.contains(&(error, continues, has_name)));
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `FailedSyncHalts`: a server halts as soon as a sync of its directory fails, whatever the error.
 //!
-//! The failure may have dropped any pending change of the directory, and no later sync restores it (row
+//! Its new names are not durable, and the volume may fail every write until it is remounted (row
 //! D5 of the fault model in `docs/SIMULATION.md`).
 
 use crate::checks::check::{Check, Lifetime, Registration};
