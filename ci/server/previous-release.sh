@@ -6,7 +6,8 @@
 #   ci/server/previous-release.sh --commit   only print its commit
 #
 # The previous release is the latest tag v* before HEAD. While there is none, it is the first commit
-# that speaks the oldest supported peer protocol, limited to the first feature level.
+# that has both the oldest supported peer protocol and the current format of the data directory,
+# limited to the first feature level.
 # PREVIOUS=REVISION selects another commit.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -16,7 +17,8 @@ if [ -z "${PREVIOUS:-}" ] && [ "$(git rev-parse --is-shallow-repository)" = true
     exit 2
 fi
 release=${PREVIOUS:-$(git describe --tags --abbrev=0 --match 'v*' HEAD^ 2>/dev/null || true)}
-revision=${release:-$(git log -1 --format=%H -G'^ {8}oldest: [0-9]' -- server/src/hello.rs)}
+revision=${release:-$(git log -1 --format=%H -G'^ {8}oldest: [0-9]|const FORMAT: u32' -- \
+    server/src/hello.rs core/src/replication/log/epochs.rs)}
 commit=$(git rev-parse --verify --short=12 "$revision^{commit}")
 if [ "${1:-}" = --commit ]; then
     echo "$commit"

@@ -133,7 +133,7 @@ copy_files() {
     else
         mkdir -p "${new_log:-$data}/gamekeeper"
         cd "$log/gamekeeper"
-        cp log.* mark log-id "${new_log:-$data}/gamekeeper"
+        cp log.* mark log-id* "${new_log:-$data}/gamekeeper"
     fi
     sync
 }
@@ -143,7 +143,7 @@ switch_directories() {
     if [ "$new_data" != "$data" ]; then
         rm -rf "$data"
     else
-        (cd "$log/gamekeeper" && rm -f log.* mark log-id)
+        (cd "$log/gamekeeper" && rm -f log.* mark log-id*)
     fi
     replace zoo.cfg sed -e /^dataLogDir=/d -e "s|^dataDir=.*|dataDir=$new_data${new_log:+\\ndataLogDir=$new_log}|" zoo.cfg
 }

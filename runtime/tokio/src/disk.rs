@@ -8,10 +8,13 @@
 //! Invariants: a lock file ensures that only one process uses a directory. Once the disk is
 //! dropped, nothing touches the directory, so the same process can start another server on it.
 
+mod file_system;
 mod log_identity;
 mod manifest;
+mod mirrored;
 
 use bytes::Bytes;
+use file_system::explain;
 use gamekeeper_io::disk::{CORRUPT_PREFIX, DiskSpace, Volume};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
@@ -92,6 +95,8 @@ impl DirectoryLock {
         for dir in [Some(dir), log_dir].into_iter().flatten() {
             create_dir_durably(dir)?;
             locks.push(lock(dir)?);
+            // `create_dir_durably` tolerates a file system that cannot sync, but a server must not.
+            file_system::sync_dir(dir)?;
             if let Err(error) = restrict_to_owner(dir) {
                 let dir = dir.display();
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
@@ -201,14 +206,6 @@ impl TokioDisk {
         log_identity::with_remedy(problem, dir, log_dir.unwrap_or(dir))
     }
 
-    /// Checks the layout of a data or log directory. Changes nothing.
-    ///
-    /// # Errors
-    /// If the directory has a file that only unpublished builds wrote.
-    pub fn check_layout(dir: &Path) -> io::Result<()> {
-        log_identity::check_layout(dir)
-    }
-
     /// Checks that the log, if there is one, belongs to the data directory. Changes nothing.
     ///
     /// # Errors
@@ -268,7 +265,7 @@ impl Drop for TokioDisk {
 /// If a directory cannot be created or synced.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
-    fs::create_dir_all(path)?;
+    fs::create_dir_all(path).map_err(explain("create a directory", path))?;
     let device = fs::metadata(path)?.dev();
     // A relative path cannot be resolved if the user lacks search permission on an ancestor.
     let path = fs::canonicalize(path).unwrap_or_else(|_| Path::new(".").join(path));
@@ -302,14 +299,15 @@ fn lock(dir: &Path) -> io::Result<File> {
         .create(true)
         .truncate(false)
         .write(true)
-        .open(dir.join(LOCK_FILE))?;
+        .open(dir.join(LOCK_FILE))
+        .map_err(explain("create a file", dir))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
             format!("{} is in use by another server", dir.display()),
         )),
-        Err(TryLockError::Error(error)) => Err(error),
+        Err(TryLockError::Error(error)) => Err(explain("lock a file (flock)", dir)(error)),
     }
 }
 
@@ -725,6 +723,15 @@ pub fn volume_of(directory: &File) -> io::Result<Volume> {
 /// The files that are stored in the log's directory: its segments and the high-water mark.
 fn is_log(name: &str) -> bool {
     name.starts_with("log.") || name.starts_with("mark")
+}
+
+fn is_epoch(name: &str) -> bool {
+    name.starts_with("epoch.")
+}
+
+/// The files that are stored in the data directory: the epoch files and the snapshots.
+fn is_state(name: &str) -> bool {
+    is_epoch(name) || name.starts_with("snap.")
 }
 
 /// Like [`is_log`], but includes the segments that a repair has set aside.

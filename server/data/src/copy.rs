@@ -111,15 +111,12 @@ impl StoreDirs {
         check_complete(&names, |name, length| read_start(&paths[name], length))
     }
 
-    /// Rejects the file formats and the layout of another release. Call this before any check that
+    /// Rejects the file formats of another release. Call this before any check that
     /// could take the files for corrupt or misplaced.
     pub fn check_formats(&self) -> Result<(), String> {
         for (name, path) in &self.files() {
             check_format(name, &read_start(path, HEADERS_BYTES_MAX))
                 .map_err(|error| at(&self.dir, explain_format(error)))?;
-        }
-        for dir in self.dirs() {
-            TokioDisk::check_layout(dir).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -364,11 +361,11 @@ fn read_start(path: &Path, length: usize) -> Vec<u8> {
 fn explain_format(error: StoreError) -> String {
     if let StoreError::UnknownFormat { file, found, .. } = &error
         && file.starts_with("epoch.")
-        && matches!(found, 1 | 2)
+        && matches!(found, 1..=3)
     {
         return format!(
-            "{file} has format version {found}, which was never published; nothing was changed. Start the server \
-             once with a build of commit ef6d2cd5, which converts format 2 and prints the steps for format 1"
+            "{file} has format version {found}, which was never published; nothing was changed. Run \
+             `gamekeeper export` with the build that wrote it, and import the result into empty directories"
         );
     }
     error.to_string()

@@ -88,7 +88,7 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
     StoreDirs::of(cfg).has_data()
 }
 
-/// Rejects directories with the file formats or the layout of another release. Changes nothing.
+/// Rejects directories with the file formats of another release. Changes nothing.
 ///
 /// Call this before anything else reads, locks or changes the directories. Other functions could
 /// take such files for corrupt ones, or for an unfinished import that they may delete.

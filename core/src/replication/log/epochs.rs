@@ -27,7 +27,7 @@ pub(super) const COPY_BYTES_MAX: u64 = 512;
 const COPY_BYTES: usize = 124;
 const MAGIC: u64 = 0x0031_4f50_454b_4700;
 /// The format version of the whole data directory.
-pub(super) const FORMAT: u32 = 3;
+pub(super) const FORMAT: u32 = 4;
 
 /// Returns the format version of an intact copy.
 pub(super) fn format_of(bytes: &[u8]) -> Option<u32> {

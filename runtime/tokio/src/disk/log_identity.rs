@@ -4,38 +4,29 @@
 //! The log has a random id, which is stored beside the log and moves with it. The data directory
 //! records the id that it expects. The id is renewed at every start and every clean stop, so an
 //! earlier copy of either directory no longer matches the other. Neither file name begins with a
-//! dot, so that `mv *` and `cp *` include both files.
+//! dot, so that `mv *` and `cp *` include both files. Both are [`mirrored`].
 
-use super::{files_of, is_log, manifest};
-use std::fs::{self, File, OpenOptions};
+use super::file_system::sync_dir;
+use super::mirrored::{self, Sections};
+use super::{files_of, is_epoch, is_log, is_state, manifest};
+use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use strum::IntoStaticStr;
+use strum::{EnumString, IntoStaticStr};
 
-/// The file beside the log that holds the log's id. During a renewal, a second line holds the next
-/// id.
+/// The file beside the log that holds the fields of [`LogIds`], one per line.
 const ID_FILE: &str = "log-id";
 
 /// The file in the data directory that holds the fields of [`Expected`], one per line.
 const EXPECTED_FILE: &str = "expected-log";
 
-/// Files with which unpublished builds tied the two directories together.
-const OBSOLETE_FILES: [&str; 2] = [".pair", ".log-dir"];
-
-/// The unit that a disk writes atomically.
-const SECTOR_BYTES: usize = 512;
-
-/// Number of failed reads after which a file counts as unreadable.
-const READS_MAX: usize = 3;
-
 const EXPORT_REMEDY: &str =
     "Otherwise, save what is left with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
 
 /// The stage of a data directory's life, which determines what missing epoch files mean.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 enum Stage {
     /// The directory is new, so the server might not have written the epoch files yet.
@@ -47,69 +38,83 @@ enum Stage {
     Used,
 }
 
-impl Stage {
-    fn name(self) -> &'static str {
-        self.into()
+/// One copy of [`ID_FILE`]. The ids differ only during a renewal.
+struct LogIds {
+    current: String,
+    next: String,
+}
+
+impl LogIds {
+    fn read(log: &Path) -> io::Result<Vec<LogIds>> {
+        let parse = |sections: &Sections| {
+            let mut lines = sections[0].lines();
+            Some(LogIds {
+                current: lines.next()?.into(),
+                next: lines.next()?.into(),
+            })
+        };
+        let copies = mirrored::read(log, ID_FILE)?;
+        Ok(copies.iter().filter_map(parse).collect())
+    }
+
+    fn contains(&self, id: &str) -> bool {
+        self.current == id || self.next == id
+    }
+
+    /// Reads the log's ids if they match the data directory. All intact copies of both files must agree,
+    /// so that a leftover copy cannot vouch for another log.
+    fn read_matching(dir: &Path, log: &Path) -> io::Result<Option<LogIds>> {
+        let expected = Expected::read(dir)?;
+        let mut copies = LogIds::read(log)?;
+        let is_listed = |id: &str| copies.iter().all(|it| it.contains(id));
+        let is_match = !expected.is_empty() && expected.iter().all(|it| is_listed(&it.id));
+        Ok(copies.pop().filter(|_| is_match))
     }
 }
 
-/// The content of [`EXPECTED_FILE`].
+/// One copy of [`EXPECTED_FILE`].
 struct Expected {
     id: String,
     stage: Stage,
     /// The log's directory at the last renewal.
     log: PathBuf,
-    /// The [`manifest`] if the last run ended in a clean stop, and otherwise empty.
-    manifest: Vec<String>,
+    /// The second section: the [`manifest`], if the last run ended in a clean stop.
+    manifest: Option<String>,
 }
 
 impl Expected {
-    fn read(dir: &Path) -> io::Result<Option<Expected>> {
-        Ok(read(dir, EXPECTED_FILE)?.map(|text| {
-            let mut lines = text.lines();
-            let [id, stage, log] = std::array::from_fn(|_| lines.next().unwrap_or(""));
-            let mut stages = [Stage::New, Stage::Importing].into_iter();
-            Expected {
-                id: id.into(),
-                stage: stages.find(|it| it.name() == stage).unwrap_or(Stage::Used),
-                log: log.into(),
-                manifest: lines.map(String::from).collect(),
-            }
-        }))
+    fn read(dir: &Path) -> io::Result<Vec<Expected>> {
+        let parse = |sections: &Sections| {
+            let mut lines = sections[0].lines();
+            Some(Expected {
+                id: lines.next()?.into(),
+                stage: lines.next()?.parse().ok()?,
+                log: lines.next()?.into(),
+                manifest: sections.get(1).cloned(),
+            })
+        };
+        let copies = mirrored::read(dir, EXPECTED_FILE)?;
+        Ok(copies.iter().filter_map(parse).collect())
     }
+}
 
-    fn matches(&self, log: &Path) -> io::Result<bool> {
-        Ok(read(log, ID_FILE)?.is_some_and(|ids| self.find_id(&ids).is_some()))
-    }
-
-    /// Returns the line of [`ID_FILE`] that matches the expected id. A torn in-place write can
-    /// leave an expected id that begins like the next id and ends like the current one. Such an id
-    /// matches the next id.
-    fn find_id<'a>(&self, ids: &'a str) -> Option<&'a str> {
-        ids.lines().find(|id| *id == self.id).or_else(|| {
-            let (current, next) = ids.split_once('\n')?;
-            let pairs = self.id.bytes().zip(next.bytes());
-            let written = pairs.take_while(|(own, next)| own == next).count();
-            let is_partial = self.id.len() == next.len()
-                && self.id.as_bytes().get(written..) == current.as_bytes().get(written..);
-            is_partial.then_some(next)
-        })
-    }
-
-    /// Reads [`EXPECTED_FILE`], and returns its content only if the log has the expected id.
-    fn read_matching(dir: &Path, log: &Path) -> io::Result<Option<Expected>> {
-        Ok(match Expected::read(dir)? {
-            Some(expected) if expected.matches(log)? => Some(expected),
-            Some(_) | None => None,
-        })
-    }
+/// The manifest of the last clean stop. Either copy's is true, because a start removes both before the
+/// store changes a file.
+fn read_manifest(dir: &Path) -> io::Result<Option<String>> {
+    let copies = Expected::read(dir)?.into_iter();
+    let mut complete = copies.filter(|it| it.stage != Stage::Importing);
+    Ok(complete.find_map(|it| it.manifest))
 }
 
 fn stage(dir: &Path) -> io::Result<Stage> {
     if has_file(dir, is_epoch)? {
         return Ok(Stage::Used);
     }
-    Ok(Expected::read(dir)?.map_or(Stage::New, |expected| expected.stage))
+    if !mirrored::exists(dir, EXPECTED_FILE)? {
+        return Ok(Stage::New);
+    }
+    let latest = Expected::read(dir)?.iter().map(|it| it.stage).max();
+    Ok(latest.unwrap_or(Stage::Used))
 }
 
 pub(super) fn has_incomplete_import(dir: &Path) -> bool {
@@ -119,14 +124,12 @@ pub(super) fn has_incomplete_import(dir: &Path) -> bool {
 /// Checks that the log, if there is one, belongs to the data directory `dir`, and that the files
 /// match the manifest. A mismatch has the kind `InvalidData`.
 pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
-    check_layout(dir)?;
-    check_layout(log)?;
     let shown_dir = dir.display();
     let shown_log = log.display();
     if log != dir && has_file(dir, is_log)? {
         return Err(io::Error::other(format!(
             "the log is in {shown_dir}: remove dataLogDir or, if {shown_log} contains no log, move log.*, mark \
-             and {ID_FILE} there"
+             and {ID_FILE}* there"
         )));
     }
     if log != dir && has_file(log, is_state)? {
@@ -154,8 +157,7 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
         return Ok(());
     }
     let problem = if is_own(dir, log)? {
-        let expected = Expected::read(dir)?.filter(|it| it.stage != Stage::Importing);
-        let manifest = expected.map(|it| it.manifest).unwrap_or_default();
+        let manifest = read_manifest(dir)?.unwrap_or_default();
         match manifest::find_difference(&manifest, dir, log)? {
             Some(difference) => difference,
             None => return Ok(()),
@@ -163,7 +165,8 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     } else if has_file(dir, is_state)? {
         format!(
             "the log in {shown_log} does not belong to {shown_dir}: one of them is another server's or an \
-             outdated copy (are the right disks mounted?), or {ID_FILE} or {EXPECTED_FILE} is missing or corrupt."
+             outdated copy (are the right disks mounted?), or {ID_FILE} or {EXPECTED_FILE} is missing, corrupt \
+             or unreadable in both copies, or was moved without its `.copy`."
         )
     } else {
         format!(
@@ -209,10 +212,17 @@ pub(super) fn is_lost(dir: &Path, log: &Path) -> io::Result<bool> {
         return Ok(false);
     }
     check_owner(dir, log)?;
-    Ok(match Expected::read(dir)? {
-        Some(last) => !(has_file(&last.log, is_segment)? && last.matches(&last.log)?),
-        None => true,
-    })
+    let copies = Expected::read(dir)?;
+    for last in &copies {
+        if has_file(&last.log, is_segment)? {
+            // A log whose id is unreadable may still be this server's.
+            let ids = LogIds::read(&last.log)?;
+            if ids.is_empty() || ids.iter().any(|it| it.contains(&last.id)) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(!copies.is_empty() || !mirrored::exists(dir, EXPECTED_FILE)?)
 }
 
 /// A process's exclusive use of the data and log directories, while it holds their locks.
@@ -229,12 +239,10 @@ impl Claim {
     /// Checks that a server may start with these directories, and renews the id.
     pub(super) fn new(dir: &Path, log: &Path) -> io::Result<Claim> {
         check(dir, log)?;
-        let has_manifest = Expected::read(dir)?.is_some_and(|it| !it.manifest.is_empty());
-        let needs_recovery = !has_manifest && has_file(log, is_segment)?;
-        renew(dir, log, stage(dir)?, &[])?;
+        let needs_recovery = read_manifest(dir)?.is_none() && has_file(log, is_segment)?;
         Ok(Claim {
             needs_recovery,
-            ..Claim::current(dir, log)?
+            ..Claim::renewed(dir, log, stage(dir)?)?
         })
     }
 
@@ -251,10 +259,9 @@ impl Claim {
             // of an interrupted replacement.
             remove_files(log, |name| is_log(name) && name.ends_with(".tmp"))?;
         }
-        renew(dir, log, Stage::Used, &[])?;
         Ok(Claim {
             needs_recovery: true,
-            ..Claim::current(dir, log)?
+            ..Claim::renewed(dir, log, Stage::Used)?
         })
     }
 
@@ -270,15 +277,14 @@ impl Claim {
                 return Err(io::Error::other("it already contains data"));
             }
         }
-        renew(dir, log, Stage::Importing, &[])?;
-        Claim::current(dir, log)
+        Claim::renewed(dir, log, Stage::Importing)
     }
 
-    fn current(dir: &Path, log: &Path) -> io::Result<Claim> {
+    fn renewed(dir: &Path, log: &Path, stage: Stage) -> io::Result<Claim> {
         Ok(Claim {
             dir: dir.into(),
             log: log.into(),
-            id: Expected::read(dir)?.map(|it| it.id).unwrap_or_default(),
+            id: renew(dir, log, stage, None)?,
             needs_recovery: false,
         })
     }
@@ -295,18 +301,19 @@ impl Claim {
         self.release_with(|_, _| Err(io::Error::other(reason)));
     }
 
-    fn release_with(self, list: impl FnOnce(&Path, &Path) -> io::Result<Vec<String>>) {
+    fn release_with(self, list: impl FnOnce(&Path, &Path) -> io::Result<String>) {
         let dir = &self.dir;
         let log = &self.log;
-        let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
-            Some(expected) if expected.id == self.id => {
+        let renewed = LogIds::read_matching(dir, log).and_then(|ids| match ids {
+            Some(ids) if ids.next == self.id => {
                 let stage = stage(dir)?;
                 let recorded =
-                    list(dir, log).and_then(|manifest| renew(dir, log, stage, &manifest));
+                    list(dir, log).and_then(|manifest| renew(dir, log, stage, Some(manifest)));
                 recorded.or_else(|error| {
                     tracing::warn!(dir = %dir.display(), %error, "cannot record the list of files");
-                    renew(dir, log, stage, &[])
-                })
+                    renew(dir, log, stage, None)
+                })?;
+                Ok(())
             }
             Some(_) | None => Ok(()),
         });
@@ -320,103 +327,80 @@ impl Claim {
 struct Step<'a> {
     dir: &'a Path,
     name: &'static str,
-    content: String,
+    sections: Sections,
 }
 
-/// Returns the writes that give the log a new id. After each write, even a torn in-place write, a
-/// line of [`ID_FILE`] matches the id in [`EXPECTED_FILE`], because no write changes the line of
-/// [`ID_FILE`] that currently matches.
+/// Returns the writes that give the log the id `new`. Every id that a copy of [`EXPECTED_FILE`] has, or
+/// may have after a power loss, is in both copies of [`ID_FILE`] throughout.
 fn plan_renewal<'a>(
     dir: &'a Path,
     log: &'a Path,
+    new: &str,
     stage: Stage,
-    manifest: &[String],
+    manifest: Option<String>,
 ) -> io::Result<Vec<Step<'a>>> {
-    let manifest: String = manifest.iter().map(|line| format!("{line}\n")).collect();
-    let write_ids = |content| Step {
+    let write_ids = |current: &str, next: &str| Step {
         dir: log,
         name: ID_FILE,
-        content,
+        sections: vec![format!("{current}\n{next}\n")],
     };
-    let switch_to = |id: &str| {
-        let expected = Step {
+    let expect = |id: &str, manifest: Option<String>| {
+        let stage: &str = stage.into();
+        let fields = format!("{id}\n{stage}\n{}\n", log.display());
+        Step {
             dir,
             name: EXPECTED_FILE,
-            content: format!("{id}\n{}\n{}\n{manifest}", stage.name(), log.display()),
-        };
-        let both = format!("{id}\n{id}");
-        let single = format!("{id}\n");
-        [expected, write_ids(both), write_ids(single)]
+            sections: [fields].into_iter().chain(manifest).collect(),
+        }
     };
-    let new = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
-    let ids = read(log, ID_FILE)?.unwrap_or_default();
-    let expected = Expected::read(dir)?;
-    let current = expected.and_then(|expected| expected.find_id(&ids));
     let mut steps = Vec::new();
-    // Finish an interrupted renewal first, because its last write may not be durable. Repeat that
-    // write instead of only syncing it, because a second sync would not report that the first sync
-    // failed.
-    if let Some(current) = current.filter(|_| ids.lines().count() > 1) {
-        steps.extend(switch_to(current));
+    let ids = LogIds::read_matching(dir, log)?;
+    // Finish an interrupted renewal first. Repeat its writes instead of only syncing them, because a
+    // second sync would not report that the first one failed.
+    if let Some(ids) = ids.as_ref().filter(|ids| ids.current != ids.next) {
+        steps.push(write_ids(&ids.current, &ids.next));
+        steps.push(expect(&ids.next, None));
     }
-    steps.push(write_ids(format!("{}\n{new}", current.unwrap_or(&new))));
-    steps.extend(switch_to(&new));
+    steps.push(write_ids(ids.as_ref().map_or(new, |ids| &ids.next), new));
+    steps.push(expect(new, manifest));
+    steps.push(write_ids(new, new));
     Ok(steps)
 }
 
-/// Gives the log a new id. A crash, a power loss or a failed write at any point is harmless.
-fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
+/// Gives the log a new id, and returns it. A crash, a power loss or a failed write at any point is
+/// harmless.
+fn renew(dir: &Path, log: &Path, stage: Stage, manifest: Option<String>) -> io::Result<String> {
     // The stage must not become durable before the epoch files from which it was derived.
-    File::open(dir)?.sync_all()?;
-    // An in-place write is safe only if the file's directory entry is durable, and an earlier
-    // renewal may have failed to sync that entry.
-    File::open(log)?.sync_all()?;
-    for step in plan_renewal(dir, log, stage, manifest)? {
-        replace(step.dir, step.name, &step.content)?;
+    sync_dir(dir)?;
+    // An earlier renewal may have stopped between a rename and its sync.
+    sync_dir(log)?;
+    let new = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
+    for step in plan_renewal(dir, log, &new, stage, manifest)? {
+        mirrored::write(step.dir, step.name, &step.sections)?;
     }
-    Ok(())
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    Ok(new)
 }
 
 fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
     for (name, _) in files_of(dir)?.iter().filter(|(name, _)| is_wanted(name)) {
         fs::remove_file(dir.join(name))?;
     }
-    File::open(dir)?.sync_all()
+    sync_dir(dir)
 }
 
 fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
-    match Expected::read(dir)? {
-        Some(expected) => expected.matches(log),
+    if !mirrored::exists(dir, EXPECTED_FILE)? {
         // A copy of a single directory need not include the id files.
-        None => Ok(log == dir),
+        return Ok(log == dir);
     }
-}
-
-/// Rejects a directory with one of the [`OBSOLETE_FILES`], whose log cannot be identified.
-pub(super) fn check_layout(dir: &Path) -> io::Result<()> {
-    for path in OBSOLETE_FILES.map(|name| dir.join(name)) {
-        if path.exists() {
-            return Err(io::Error::other(format!(
-                "{} belongs to a format that this release does not read; nothing was changed. Run \
-                 `gamekeeper export` with the build that wrote it, and import the result into empty directories",
-                path.display()
-            )));
-        }
-    }
-    Ok(())
+    Ok(LogIds::read_matching(dir, log)?.is_some())
 }
 
 /// Appends the remedies to an error message. Each remedy is safe even if every server has the same
 /// problem.
 pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<String> {
-    let moved = Expected::read(dir)?.filter(|it| it.log != log && it.log.is_dir());
+    let mut copies = Expected::read(dir)?.into_iter();
+    let moved = copies.find(|it| it.log != log && it.log.is_dir());
     let moved = moved.map_or_else(String::new, |it| {
         format!(
             " This server's log was last in {}: set dataLogDir accordingly if it is still there.",
@@ -431,28 +415,20 @@ pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<S
         format!("{shown_dir} and {shown_log}")
     };
     Ok(format!(
-        "{problem}{moved} The server needs the files with which it last ran: epoch.*, snap.* and {EXPECTED_FILE} \
-         in {shown_dir}, and log.*, mark and {ID_FILE} in {shown_log}. Correct zoo.cfg or the mounts, or move \
+        "{problem}{moved} The server needs the files with which it last ran: epoch.*, snap.* and {EXPECTED_FILE}* \
+         in {shown_dir}, and log.*, mark and {ID_FILE}* in {shown_log}. Correct zoo.cfg or the mounts, or move \
          the files back without overwriting any. If they are lost or corrupt and the other servers have a \
          leader, move {both} away and start this server, so that it rejoins. {EXPORT_REMEDY}"
     ))
 }
 
-/// True for the two id files, which are not part of the store.
+/// True for the id files, which are not part of the store.
 pub(super) fn is_id_file(name: &str) -> bool {
     name.starts_with(ID_FILE) || name.starts_with(EXPECTED_FILE)
 }
 
-pub(super) fn is_epoch(name: &str) -> bool {
-    name.starts_with("epoch.")
-}
-
 fn is_segment(name: &str) -> bool {
     name.starts_with("log.")
-}
-
-pub(super) fn is_state(name: &str) -> bool {
-    is_epoch(name) || name.starts_with("snap.")
 }
 
 /// True if the directory has a file that satisfies `is_wanted`, ignoring `*.tmp` files.
@@ -464,65 +440,13 @@ fn has_file(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<bool> {
     Ok(names.any(|name| is_wanted(&name) && !name.ends_with(".tmp")))
 }
 
-/// Reads a small file, or returns `None` if it does not exist. A persistent read error has the
-/// kind `InvalidData`, like a mismatch.
-fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
-    let path = dir.join(name);
-    match (1..READS_MAX).fold(fs::read(&path), |read, _| read.or_else(|_| fs::read(&path))) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
-        Err(error) => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!(
-                "cannot read {}: {error}. Fix the disk and try again. If the file stays unreadable and the other \
-             servers have a leader, move the directory `gamekeeper` out of dataDir and dataLogDir and start \
-             this server, so that it rejoins. {EXPORT_REMEDY}",
-                path.display()
-            ),
-        )),
-    }
-}
-
-/// Replaces a small file durably. On a full disk it overwrites the file in place, which needs no
-/// free space, because a server must be able to start and stop even when the disk is full.
-fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
-    let temp = dir.join(format!("{name}.tmp"));
-    let written = fs::write(&temp, content).and_then(|()| File::open(&temp)?.sync_all());
-    match written.and_then(|()| fs::rename(&temp, dir.join(name))) {
-        Err(error) if is_full(&error) && dir.join(name).exists() => {
-            overwrite(&dir.join(name), content)
-        }
-        renamed => renamed.and_then(|()| File::open(dir)?.sync_all()),
-    }
-}
-
-fn overwrite(path: &Path, content: &str) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
-    if file.metadata()?.nlink() > 1 {
-        return Err(io::Error::other(format!(
-            "the disk is full, and overwriting {} would also change its other hard links: free some space",
-            path.display()
-        )));
-    }
-    // Truncate the file before writing to it. That removes the end marker of an old manifest, so a
-    // crash cannot leave a garbled manifest that looks complete. Each step is synced before the
-    // next, because a power loss could otherwise keep the end of a manifest without its beginning.
-    file.set_len(content.len() as u64)?;
-    file.sync_all()?;
-    for (index, sector) in content.as_bytes().chunks(SECTOR_BYTES).enumerate() {
-        file.write_all_at(sector, (index * SECTOR_BYTES) as u64)?;
-        file.sync_all()?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::FileExt;
     use tempfile::TempDir;
 
-    const LOG: [&str; 3] = ["log.1", "mark", ID_FILE];
+    const LOG: [&str; 4] = ["log.1", "mark", ID_FILE, "log-id.copy"];
 
     fn dirs<const N: usize>() -> [TempDir; N] {
         std::array::from_fn(|_| tempfile::tempdir().expect("makes a directory"))
@@ -593,46 +517,37 @@ mod tests {
         assert_rejected(&dir, &old, "outdated copy");
     }
 
-    #[test]
-    fn a_crash_during_log_id_renewal_does_not_block_the_next_start() {
-        let [dir, log] = dirs();
-        create(&dir, &log);
-        for is_expected_written in [false, true] {
-            let old = Expected::read(dir.path()).expect("reads").expect("exists");
-            write(&log, ID_FILE, &format!("7\n{}", old.id));
-            if is_expected_written {
-                write(&dir, EXPECTED_FILE, "7\nused\n");
+    /// Performs a renewal in place, and stops after `halves` half writes of a copy.
+    fn interrupt_renewal(dir: &Path, log: &Path, new: &str, mut halves: usize) {
+        for step in plan_renewal(dir, log, new, Stage::Used, None).expect("reads") {
+            let content = mirrored::encode(&step.sections);
+            for copy in mirrored::write_order(step.dir, step.name).expect("reads") {
+                let file = fs::File::options().write(true).open(step.dir.join(copy));
+                let written = &content[..content.len() * halves.min(2) / 2];
+                file.and_then(|it| it.write_all_at(written, 0))
+                    .expect("writes");
+                halves = halves.saturating_sub(2);
             }
-            start(&dir, &log).expect("has its log");
-        }
-    }
-
-    /// Performs a renewal in place, up to and including the first `bytes` of step `last`.
-    fn interrupt_renewal(dir: &Path, log: &Path, last: usize, bytes: usize) {
-        let steps = plan_renewal(dir, log, Stage::Used, &[]).expect("reads");
-        for (index, step) in steps.iter().enumerate().take(last + 1) {
-            let path = step.dir.join(step.name);
-            let content = step.content.as_bytes();
-            let file = OpenOptions::new().write(true).open(path).expect("opens");
-            file.set_len(content.len() as u64).expect("truncates");
-            let length = if index == last { bytes } else { usize::MAX };
-            let written = &content[..length.min(content.len())];
-            file.write_all_at(written, 0).expect("writes");
         }
     }
 
     #[test]
-    fn two_interrupted_in_place_log_id_renewals_do_not_block_the_next_start() {
+    fn three_interrupted_renewals_do_not_block_the_next_start() {
+        /// Five steps write two copies each.
+        const HALVES: usize = 20;
         let [dir, log] = dirs();
         create(&dir, &log);
-        let points = || (0..7).flat_map(|step| [8, 25, 99].map(|bytes| (step, bytes)));
-        for (first, second) in points().flat_map(|it| points().map(move |next| (it, next))) {
-            write(&log, ID_FILE, "0123456789abcdef\n");
-            write(&dir, EXPECTED_FILE, "0123456789abcdef\nused\n");
-            for (step, bytes) in [first, second] {
-                interrupt_renewal(dir.path(), log.path(), step, bytes);
-                let checked = check(dir.path(), log.path());
-                assert!(checked.is_ok(), "{first:?} {second:?}: {checked:?}");
+        for case in (0..HALVES.pow(3)).step_by(7) {
+            let points = [
+                case % HALVES,
+                case / HALVES % HALVES,
+                case / HALVES / HALVES,
+                HALVES,
+            ];
+            for (nth, halves) in points.into_iter().enumerate() {
+                let new = nth.to_string().repeat(16);
+                interrupt_renewal(dir.path(), log.path(), &new, halves);
+                assert!(is_own(dir.path(), log.path()).expect("reads"), "{points:?}");
             }
         }
     }
@@ -640,32 +555,25 @@ mod tests {
     #[test]
     fn an_interrupted_renewal_keeps_both_ids_until_the_expected_one_is_durable() {
         let [dir, log] = dirs();
-        write(&log, ID_FILE, "1\n2");
-        write(&dir, EXPECTED_FILE, "2\nused\n");
-        let steps = plan_renewal(dir.path(), log.path(), Stage::Used, &[]).expect("reads");
-        assert_eq!(steps[0].name, EXPECTED_FILE);
-        assert!(steps[0].content.starts_with("2\n"));
-    }
-
-    #[test]
-    fn a_mismatched_log_id_is_rejected_during_a_renewal() {
-        let [dir, log] = dirs();
-        fill(&dir, &log);
-        write(&log, ID_FILE, "1111\n2222");
-        for id in ["", "22", "1122", "2231", "22221"] {
-            write(&dir, EXPECTED_FILE, &format!("{id}\nused\n"));
-            assert_rejected(&dir, &log, "does not belong");
-        }
+        mirrored::write(log.path(), ID_FILE, &["1\n2\n".into()]).expect("writes");
+        mirrored::write(dir.path(), EXPECTED_FILE, &["2\nused\n/\n".into()]).expect("writes");
+        let steps = plan_renewal(dir.path(), log.path(), "3", Stage::Used, None).expect("reads");
+        assert_eq!(steps[0].sections, ["1\n2\n"]);
+        assert!(steps[1].sections[0].starts_with("2\nused\n"));
     }
 
     #[test]
     fn a_copy_from_before_a_start_or_a_stop_is_rejected_at_the_same_path() {
         for is_stop in [false, true] {
-            for name in [ID_FILE, EXPECTED_FILE] {
+            for name in &[ID_FILE, EXPECTED_FILE].map(mirrored::copy_names).concat() {
                 let [dir, log] = dirs();
                 create(&dir, &log);
                 let claim = Claim::new(dir.path(), log.path()).expect("has its log");
-                let copied = if name == ID_FILE { &log } else { &dir };
+                let copied = if name.starts_with(ID_FILE) {
+                    &log
+                } else {
+                    &dir
+                };
                 let copy = fs::read_to_string(copied.path().join(name)).expect("reads");
                 if is_stop {
                     claim.release();
@@ -679,29 +587,22 @@ mod tests {
     }
 
     #[test]
-    fn overwriting_a_file_leaves_only_the_new_content() {
-        let [dir] = dirs();
-        let path = dir.path().join(ID_FILE);
-        write(&dir, ID_FILE, "old\n");
-        for content in ["new\nold", "new\n"] {
-            overwrite(&path, content).expect("writes");
-            assert_eq!(fs::read_to_string(&path).expect("reads"), content);
-        }
-        fs::hard_link(&path, dir.path().join("backup")).expect("links");
-        overwrite(&path, "").expect_err("would change the backup");
-    }
-
-    #[test]
-    fn a_truncated_manifest_does_not_block_the_start() {
-        let [dir, log] = dirs();
-        create(&dir, &log);
-        write(&log, "log.2", "");
-        let claim = Claim::new(dir.path(), log.path()).expect("has its log");
-        claim.release();
-        let whole = fs::read_to_string(dir.path().join(EXPECTED_FILE)).expect("reads");
-        for length in whole.find("epoch.a").expect("lists the file")..whole.len() {
-            write(&dir, EXPECTED_FILE, &whole[..length]);
-            check(dir.path(), log.path()).expect("has its files");
+    fn a_damaged_copy_is_repaired_and_hides_no_leftover() {
+        for name in &[ID_FILE, EXPECTED_FILE].map(mirrored::copy_names).concat() {
+            let [dir, aside] = dirs();
+            create(&dir, &dir);
+            let claim = Claim::new(dir.path(), dir.path()).expect("has its log");
+            claim.release();
+            write(&dir, "log.2", "");
+            let whole = fs::read_to_string(dir.path().join(name)).expect("reads");
+            for length in 0..whole.len() {
+                write(&dir, name, &whole[..length]);
+                assert_rejected(&dir, &dir, "it is a leftover");
+            }
+            move_files(&["log.2", name], &dir, &aside);
+            start(&dir, &dir).expect("has the other copy");
+            let copies = mirrored::read(dir.path(), name.trim_end_matches(".copy"));
+            assert_eq!(copies.expect("reads").len(), 2);
         }
     }
 
@@ -721,20 +622,6 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_of_a_clean_stop_may_return_under_its_intermediate_name() {
-        let [dir, log] = dirs();
-        create(&dir, &log);
-        write(&dir, "snap.7", "tree");
-        let claim = Claim::new(dir.path(), log.path()).expect("has its log");
-        claim.release();
-        let path = |name: &str| dir.path().join(name);
-        fs::rename(path("snap.7"), path("snap.7.confirming")).expect("renames");
-        check(dir.path(), log.path()).expect("is the same snapshot");
-        write(&dir, "snap.7.confirming", "tr");
-        assert_rejected(&dir, &log, "incomplete or outdated");
-    }
-
-    #[test]
     fn a_snapshot_in_the_log_directory_is_rejected() {
         let [dir, log] = dirs();
         create(&dir, &log);
@@ -747,7 +634,7 @@ mod tests {
         let changes: [&[&str]; 5] = [
             &["log.9"],
             &["snap.9"],
-            &["snap.9.confirming"],
+            &["mark"],
             &["log.1"],
             &["epoch.a", "epoch.b"],
         ];
@@ -767,18 +654,32 @@ mod tests {
     }
 
     #[test]
-    fn a_corrupt_or_unreadable_id_file_is_reported_with_a_remedy() {
+    fn an_id_that_is_damaged_in_both_copies_is_no_match() {
         for name in [ID_FILE, EXPECTED_FILE] {
             let [dir] = dirs();
             create(&dir, &dir);
-            write(&dir, name, "garbage");
-            assert_rejected(&dir, &dir, "is missing or corrupt");
+            for copy in mirrored::copy_names(name) {
+                write(&dir, &copy, "garbage");
+            }
+            assert_rejected(&dir, &dir, "in both copies");
             // Every read of a directory fails.
             fs::remove_file(dir.path().join(name)).expect("removes");
             fs::create_dir(dir.path().join(name)).expect("creates");
             assert_rejected(&dir, &dir, "so that it rejoins");
             let error = check_owner(dir.path(), dir.path()).expect_err("is rejected");
             assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        }
+    }
+
+    #[test]
+    fn a_log_is_not_lost_because_an_id_is_unreadable() {
+        for name in [ID_FILE, EXPECTED_FILE] {
+            let [dir, log, mistyped] = dirs();
+            create(&dir, &log);
+            for copy in mirrored::copy_names(name) {
+                write(if name == ID_FILE { &log } else { &dir }, &copy, "garbage");
+            }
+            assert!(!is_lost(dir.path(), mistyped.path()).expect("reads"));
         }
     }
 
@@ -806,19 +707,5 @@ mod tests {
         fill(&dir, &log);
         import().expect_err("the import is complete");
         start(&dir, &log).expect("has its data");
-    }
-
-    #[test]
-    fn an_obsolete_file_is_rejected_even_if_the_directories_are_otherwise_empty() {
-        for name in OBSOLETE_FILES {
-            let [old, empty] = dirs();
-            write(&old, name, "1");
-            for (dir, log) in [(&old, &empty), (&empty, &old), (&old, &old)] {
-                assert_rejected(dir, log, name);
-                Claim::for_import(dir.path(), log.path()).expect_err("is not empty");
-            }
-            let counts = [&old, &empty].map(|dir| fs::read_dir(dir).expect("lists").count());
-            assert_eq!(counts, [1, 0]);
-        }
     }
 }

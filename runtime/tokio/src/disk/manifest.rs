@@ -6,24 +6,17 @@
 //! delete old snapshots and segments. The server checks separately that it has the files that it
 //! needs.
 
-use super::log_identity::{is_epoch, is_state};
-use super::{files_of, is_log};
+use super::{files_of, is_epoch, is_log, is_state};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The last line. A manifest without it was truncated by a full disk or a crash, and is ignored.
-const END: &str = "end";
-
-/// Removes the suffix that a snapshot has while it is being confirmed. Recovery accepts both names, and
-/// after a failed sync of the directory, a power loss can turn one into the other.
-fn final_name(name: &str) -> &str {
-    name.strip_suffix(".confirming").unwrap_or(name)
-}
+/// The length of one slot of the high-water mark (`docs/FORMATS.md`).
+const MARK_SLOT_BYTES: u64 = 56;
 
 /// False for unfinished files and for an operator's files, such as `log.1.json` or `mark.bak`.
 fn is_store_file(name: &str) -> bool {
-    let mut parts = final_name(name).split('.');
+    let mut parts = name.split('.');
     let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
     matches!(parts.next(), Some("log" | "snap" | "epoch" | "mark")) && parts.all(is_hex)
 }
@@ -45,8 +38,11 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
                 };
                 let digits: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
                 format!("{name} {digits}")
+            } else if name == "mark" {
+                // The first of its two slots is enough for recovery.
+                format!("{name} {}", length.min(MARK_SLOT_BYTES))
             } else {
-                format!("{} {length}", final_name(&name))
+                format!("{name} {length}")
             };
             entries.push((path, line));
         }
@@ -55,33 +51,32 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
 }
 
 /// Lists the files after making them durable, so that the list is still true after a power loss.
-pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
-    let (paths, mut lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
+pub(super) fn create(dir: &Path, log: &Path) -> io::Result<String> {
+    let (paths, lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
     for path in paths.iter().map(PathBuf::as_path).chain([dir, log]) {
         File::open(path)?.sync_all()?;
     }
-    lines.push(END.into());
-    Ok(lines)
+    Ok(lines.join("\n") + "\n")
 }
 
 /// Describes how the files contradict the manifest, if they do. A single changed epoch file is
 /// tolerated, because it may just be corrupt, and recovery repairs it from the other one.
 pub(super) fn find_difference(
-    manifest: &[String],
+    manifest: &str,
     dir: &Path,
     log: &Path,
 ) -> io::Result<Option<String>> {
-    let names = manifest.iter().filter_map(|line| line.split(' ').next());
+    let names = manifest.lines().filter_map(|line| line.split(' ').next());
     let last = names.clone().filter(|name| name.starts_with("log.")).max();
-    let Some(last) = last.filter(|_| manifest.last().is_some_and(|line| line == END)) else {
+    let Some(last) = last else {
         return Ok(None);
     };
-    let (same, changed): (Vec<_>, Vec<_>) =
-        (entries(dir, log)?.into_iter()).partition(|(_, line)| manifest.contains(line));
+    let (same, changed): (Vec<_>, Vec<_>) = (entries(dir, log)?.into_iter())
+        .partition(|(_, line)| manifest.lines().any(|it| it == line));
     // A copy that was unreadable at the stop may be the unchanged one.
-    let is_listed = |line: &&String| is_epoch(line);
+    let is_listed = |line: &&str| is_epoch(line);
     let has_epochs = same.iter().any(|(_, line)| is_epoch(line))
-        || manifest.iter().filter(is_listed).count() < 2;
+        || manifest.lines().filter(is_listed).count() < 2;
     let mut changed = changed.into_iter();
     let Some((path, line)) = changed.find(|(_, line)| !(has_epochs && is_epoch(line))) else {
         let last = log.join(last);

@@ -39,7 +39,7 @@ pub fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
     });
     // Omit the two files that hold the log's id, because every start renews it.
     files
-        .filter(|(name, _)| name != "log-id" && name != "expected-log")
+        .filter(|(name, _)| !name.starts_with("log-id") && !name.starts_with("expected-log"))
         .collect()
 }
 
@@ -93,7 +93,9 @@ async fn a_log_without_its_id_is_exported_only_if_loss_is_accepted() {
     let mut server = site.start();
     create(&connect(&server).await, "/data").await;
     assert_eq!(server.signal("-TERM"), Some(0));
-    fs::remove_file(format!("{}/data/gamekeeper/log-id", site.dir())).expect("deletes");
+    for name in ["log-id", "log-id.copy"] {
+        fs::remove_file(format!("{}/data/gamekeeper/{name}", site.dir())).expect("deletes");
+    }
     let cfg = site.cfg();
     let to = format!("{}/saved", site.dir());
     let export = ["export", &cfg, "--to", &to, "--accept-loss"];

@@ -171,7 +171,9 @@ impl Host {
         let entries = fs::read_dir(self.path("data/gamekeeper")).expect("is there");
         let paths = entries.map(|entry| entry.expect("is there").path());
         let is_ignored = |name: &OsStr| {
-            name.as_encoded_bytes().starts_with(b".") || name == "log-id" || name == "expected-log"
+            [".", "log-id", "expected-log"]
+                .iter()
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
         };
         paths
             .filter(|path| !path.is_dir() && !path.file_name().is_some_and(is_ignored))

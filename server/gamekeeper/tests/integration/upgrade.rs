@@ -267,20 +267,12 @@ fn a_file_of_a_later_release_is_rejected_untouched() {
 }
 
 #[test]
-fn formats_1_and_2_are_rejected_untouched() {
-    for (format, length) in [(1, 40), (2, 52)] {
+fn earlier_formats_are_rejected_untouched() {
+    for (format, length) in [(1, 40), (2, 52), (3, 124)] {
         let expected = format!("format version {format}, which was never published");
         assert_rejected_untouched(&expected, |dir| {
             set_format(&format!("{dir}/epoch.a"), format, length);
             set_format(&format!("{dir}/epoch.b"), format, length);
         });
     }
-}
-
-#[test]
-fn a_pair_file_is_rejected_untouched() {
-    assert_rejected_untouched(".pair belongs to a format", |dir| {
-        fs::rename(format!("{dir}/log-id"), format!("{dir}/.pair")).expect("renames");
-        fs::remove_file(format!("{dir}/expected-log")).expect("removes");
-    });
 }

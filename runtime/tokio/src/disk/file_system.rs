@@ -1,0 +1,81 @@
+//! Errors that name an operation that a file system lacks (`docs/operating/disk.md`).
+
+use nix::errno::Errno;
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+/// The errors with which a file system rejects an operation as such, whatever the state of its disk.
+const UNSUPPORTED: [Errno; 8] = [
+    Errno::EINVAL,
+    Errno::ENOLCK,
+    Errno::ENOSYS,
+    Errno::ENOTSUP,
+    Errno::EOPNOTSUPP,
+    Errno::EPERM,
+    Errno::EROFS,
+    Errno::EXDEV,
+];
+
+/// Returns a function that adds the operation, the file system of `dir` and the remedy to an error that
+/// means "unsupported". It keeps the error's kind, and leaves other errors unchanged.
+pub(super) fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        let errno = error.raw_os_error().map(Errno::from_raw);
+        if !errno.is_some_and(|errno| UNSUPPORTED.contains(&errno)) {
+            return error;
+        }
+        let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
+        let existing = dir.ancestors().find_map(|it| fs::canonicalize(it).ok());
+        let mount = existing.and_then(|dir| describe_mount(&mounts, &dir));
+        let message = format!(
+            "the file system of {}{} cannot {operation}: {error}. Use a writable local file system such as ext4 \
+             or XFS; see \"What the file system must support\" in docs/operating/disk.md",
+            dir.display(),
+            mount.map(|it| format!(" ({it})")).unwrap_or_default()
+        );
+        io::Error::new(error.kind(), message)
+    }
+}
+
+/// Makes the names in a directory durable.
+pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+    let synced = File::open(dir)?.sync_all();
+    synced.map_err(explain("sync a directory (fsync)", dir))
+}
+
+/// The type and the mount point of the file system that holds `dir`, given a table in the format of
+/// fstab(5). A later line hides an earlier one with the same mount point.
+fn describe_mount(mounts: &str, dir: &Path) -> Option<String> {
+    let enclosing = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        let point = fields.next()?.replace("\\040", " ");
+        let kind = fields.next()?;
+        dir.starts_with(&point).then_some((point, kind))
+    });
+    let (point, kind) = enclosing.max_by_key(|(point, _)| point.len())?;
+    Some(format!("{kind}, mounted at {point}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_innermost_and_latest_mount_holds_a_directory() {
+        let mounts =
+            "a / ext4 rw\nb /my\\040data xfs rw\nc /my\\040data vboxsf rw\nd /my tmpfs rw\n";
+        let describe = |dir| describe_mount(mounts, Path::new(dir)).expect("is mounted");
+        assert_eq!(describe("/my data/zk"), "vboxsf, mounted at /my data");
+        assert_eq!(describe("/mystery"), "ext4, mounted at /");
+    }
+
+    #[test]
+    fn only_an_unsupported_operation_is_blamed_on_the_file_system() {
+        let message =
+            |errno: Errno| explain("lock a file", Path::new("/"))(errno.into()).to_string();
+        assert!(message(Errno::ENOLCK).starts_with("the file system of /"));
+        assert!(message(Errno::ENOLCK).contains("cannot lock a file"));
+        assert!(!message(Errno::EIO).contains("file system"));
+    }
+}

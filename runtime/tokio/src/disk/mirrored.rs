@@ -1,0 +1,174 @@
+//! A small text file that has checksums and a second copy, so that damage to one copy is harmless.
+//!
+//! A copy consists of sections. Each ends with a line that holds the checksum of all bytes before it,
+//! and a reader ignores everything from the first invalid section on. A copy is *intact* if its first
+//! section is valid. An in-place write therefore need not truncate the file, and a long second
+//! section cannot damage a first one that fits into a sector.
+
+use super::file_system::{explain, sync_dir};
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+
+/// Number of failed reads after which a copy counts as unreadable.
+const READS_MAX: usize = 3;
+
+/// The valid sections of an intact copy. There is at least one, and each ends with a newline.
+pub(super) type Sections = Vec<String>;
+
+pub(super) fn copy_names(name: &str) -> [String; 2] {
+    [name.into(), format!("{name}.copy")]
+}
+
+/// True if either copy exists, even if it is damaged.
+pub(super) fn exists(dir: &Path, name: &str) -> io::Result<bool> {
+    let [first, second] = copy_names(name).map(|copy| dir.join(copy));
+    Ok(first.try_exists()? || second.try_exists()?)
+}
+
+/// Returns the intact copies. They differ if a write was interrupted.
+pub(super) fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
+    let copies = copy_names(name).map(|copy| read_copy(&dir.join(copy)));
+    copies.into_iter().filter_map(Result::transpose).collect()
+}
+
+/// Makes `sections` durable in both copies. The names in `dir` must be durable.
+pub(super) fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
+    let content = encode(sections);
+    let [first, second] = write_order(dir, name)?;
+    for (copy, other) in [(&first, &second), (&second, &first)] {
+        match replace(dir, copy, &content) {
+            Ok(()) => sync_dir(dir)?,
+            // A server must be able to start and stop even when the disk is full.
+            Err(error) if is_full(&error) && dir.join(copy).exists() => {
+                // The other copy may be intact only in the page cache. Writing the same bytes again
+                // cannot tear it.
+                if let Some(sections) = read_copy(&dir.join(other))? {
+                    overwrite(&dir.join(other), &encode(&sections))?;
+                }
+                overwrite(&dir.join(copy), &content)?;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Puts a damaged copy first, so that a torn write never hits the only intact one.
+pub(super) fn write_order(dir: &Path, name: &str) -> io::Result<[String; 2]> {
+    let mut names = copy_names(name);
+    if read_copy(&dir.join(&names[1]))?.is_none() {
+        names.reverse();
+    }
+    Ok(names)
+}
+
+pub(super) fn encode(sections: &[String]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for section in sections {
+        bytes.extend(section.bytes());
+        bytes.extend(checksum_line(&bytes).bytes());
+    }
+    bytes
+}
+
+fn decode(bytes: &[u8]) -> Option<Sections> {
+    let mut sections = Vec::new();
+    let mut start = 0;
+    let mut end = 0;
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+        if line.starts_with(b"crc ") && line == checksum_line(&bytes[..end]).as_bytes() {
+            sections.push(String::from_utf8_lossy(&bytes[start..end]).into_owned());
+            start = end + line.len();
+        }
+        end += line.len();
+    }
+    (!sections.is_empty()).then_some(sections)
+}
+
+fn checksum_line(bytes: &[u8]) -> String {
+    format!("crc {:08x}\n", crc32fast::hash(bytes))
+}
+
+/// Returns `None` if the copy is missing, corrupt or unreadable.
+fn read_copy(path: &Path) -> io::Result<Option<Sections>> {
+    for _ in 0..READS_MAX {
+        match fs::read(path) {
+            Ok(bytes) => return Ok(decode(&bytes)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Replaces a file atomically. It uses each kind of write that the store needs, so that a server on an
+/// unsuitable file system fails at its start instead of at its first truncation or purge.
+fn replace(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let temp = dir.join(format!("{name}.tmp"));
+    match fs::remove_file(&temp) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        removed => removed.map_err(explain("delete a file (unlink)", dir))?,
+    }
+    let file = File::create_new(&temp).map_err(explain("create a file", dir))?;
+    file.write_all_at(content, 0)
+        .map_err(explain("write at an offset (pwrite)", dir))?;
+    file.set_len(content.len() as u64)
+        .map_err(explain("truncate a file (ftruncate)", dir))?;
+    file.sync_data()
+        .map_err(explain("sync a file (fdatasync)", dir))?;
+    fs::rename(&temp, dir.join(name)).map_err(explain("rename a file", dir))
+}
+
+fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(io::Error::other(format!(
+            "the disk is full, and overwriting {} would also change its other hard links: free some space",
+            path.display()
+        )));
+    }
+    file.write_all_at(content, 0)?;
+    file.sync_data()
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damage_invalidates_its_section_and_the_later_ones() {
+        let sections = ["a\nb\n".to_owned(), "c\n".to_owned()];
+        let bytes = encode(&sections);
+        assert_eq!(decode(&bytes), Some(sections.to_vec()));
+        for bit in 0..bytes.len() * 8 {
+            let at = bit / 8;
+            let rest = (at >= encode(&sections[..1]).len()).then(|| sections[..1].to_vec());
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1 << (bit % 8);
+            assert_eq!(decode(&flipped), rest, "bit {bit}");
+            assert_eq!(decode(&bytes[..at]), rest, "{at} bytes");
+        }
+    }
+
+    #[test]
+    fn overwriting_leaves_no_old_section_and_spares_a_hard_link() {
+        let dir = tempfile::tempdir().expect("makes a directory");
+        let path = dir.path().join("file");
+        write(dir.path(), "file", &["old\n".into(), "rest\n".into()]).expect("writes");
+        let new = vec!["new\n".to_owned()];
+        overwrite(&path, &encode(&new)).expect("writes");
+        assert_eq!(read_copy(&path).expect("reads"), Some(new));
+        fs::hard_link(&path, dir.path().join("backup")).expect("links");
+        overwrite(&path, b"").expect_err("would change the backup");
+    }
+}
