@@ -267,6 +267,12 @@ impl Replication {
         }
     }
 
+    /// False while the high-water mark of a sole voter lags. Recovery would take damage to the last
+    /// batch for a torn write, and no other server has that batch.
+    pub fn may_stop(&self) -> bool {
+        !(self.zab().is_some_and(Zab::is_sole_voter) && self.store.is_mark_behind())
+    }
+
     /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].
     pub fn leave(&mut self) {
         if let Some(zab) = &mut self.zab {

@@ -2,7 +2,7 @@
 
 use crate::testbed::{Cluster, config, reattach};
 use gamekeeper_core::base::event::Notice;
-use gamekeeper_core::base::limits::{Limits, STOP_MS_MAX};
+use gamekeeper_core::base::limits::{LOG_MARK_MS, Limits, STOP_MS_MAX};
 use gamekeeper_core::base::work::Meter;
 use gamekeeper_core::base::{
     ConnId, Epoch, Event, Input, Mono, Now, ServerId, SessionId, SessionOwner, Zxid,
@@ -381,6 +381,18 @@ fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
         c.expect_ok(next, conn, 1, &get("/20", false));
         assert!(c.agrees());
     }
+}
+
+#[test]
+fn a_sole_voter_stops_once_its_mark_covers_its_last_write() {
+    let (mut c, leader) = Cluster::with_leader(1);
+    let (conn, _, _) = c.connect(leader);
+    c.expect_ok(leader, conn, 1, &create_node("/last", 0));
+    c.stop(leader);
+    c.run_until_idle();
+    assert_eq!(c.halted, []);
+    c.run(LOG_MARK_MS);
+    assert_eq!(c.halted, [(leader, None)]);
 }
 
 #[test]

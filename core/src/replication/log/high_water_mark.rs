@@ -111,6 +111,11 @@ impl HighWaterMarkWriter {
         }
     }
 
+    /// The position in the last durable mark.
+    pub fn position(&self) -> LogPosition {
+        self.written.position
+    }
+
     /// Notes that the log is durable up to `position`.
     pub fn durable(&mut self, position: LogPosition, now: Mono) {
         let written = (self.written.position, self.written.committed);

@@ -245,6 +245,12 @@ impl Store {
             .map_or(0, |running| running.log.memory_bytes())
     }
 
+    /// True if the high-water mark does not prove yet that the whole log is durable.
+    pub fn is_mark_behind(&self) -> bool {
+        self.running()
+            .is_some_and(|running| running.mark.position() != running.log.durable_end().0)
+    }
+
     /// True while the free space is below the reserve.
     pub fn is_low(&self) -> bool {
         self.running().is_some_and(|running| running.space.is_low())
