@@ -11,7 +11,7 @@
 mod file_system;
 mod log_identity;
 mod manifest;
-mod mirrored;
+pub mod mirrored;
 
 use bytes::Bytes;
 use file_system::explain;
@@ -95,8 +95,7 @@ impl DirectoryLock {
         for dir in [Some(dir), log_dir].into_iter().flatten() {
             create_dir_durably(dir)?;
             locks.push(lock(dir)?);
-            // `create_dir_durably` tolerates a file system that cannot sync, but a server must not.
-            file_system::sync_dir(dir)?;
+            file_system::check(dir)?;
             if let Err(error) = restrict_to_owner(dir) {
                 let dir = dir.display();
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
@@ -504,6 +503,9 @@ impl Directory {
         if let Some((_, handle)) = self.log.get() {
             handle.sync_all()?;
         }
+        if let Some(claim) = &mut self.ownership().claim {
+            claim.update_stage()?;
+        }
         Ok(DiskValue::Done)
     }
 
@@ -749,7 +751,7 @@ fn files_of(path: &Path) -> io::Result<Vec<(String, u64)>> {
             Ok(meta) => meta,
             // Another lane has just deleted the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(error),
+            Err(error) => return Err(file_system::at(&entry.path(), &error)),
         };
         if meta.is_file() && !name.starts_with('.') {
             files.push((name, meta.len()));
@@ -853,6 +855,16 @@ mod tests {
             assert_eq!(directory.execute(&delete).is_ok(), is_deleted);
         }
         assert_eq!(directory.execute(&DiskOp::SyncDir), Ok(DiskValue::Done));
+    }
+
+    #[test]
+    fn a_directory_is_used_once_an_epoch_file_is_durable() {
+        let dir = tempfile::tempdir().expect("makes a directory");
+        let disk = TokioDisk::open(dir.path(), None).expect("is empty");
+        fs::write(dir.path().join("epoch.a"), "").expect("writes");
+        disk.directory.execute(&DiskOp::SyncDir).expect("syncs");
+        fs::remove_file(dir.path().join("epoch.a")).expect("removes");
+        log_identity::check(dir.path(), dir.path()).expect_err("has lost its epochs");
     }
 
     #[test]

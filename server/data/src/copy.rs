@@ -259,6 +259,9 @@ impl StoreDirs {
     fn copy_once(&self, to: &Path, options: ReadOptions) -> io::Result<u64> {
         self.dirs().try_for_each(|dir| dir.read_dir().map(drop))?;
         let mut files: Vec<_> = self.files().into_iter().collect();
+        // Recovery reads no other file, so damage to one must not fail the copy.
+        let prefixes = ["log.", "snap.", "epoch.", "mark"];
+        files.retain(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
         // Copy the high-water mark first: it states how long the log must be, and the log only
         // grows.
         files.sort_by_key(|(name, _)| name != "mark");

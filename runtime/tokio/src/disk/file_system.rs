@@ -1,8 +1,9 @@
-//! Errors that name an operation that a file system lacks (`docs/operating/disk.md`).
+//! What a server needs from a file system, and errors that name what is lacking (`docs/operating/disk.md`).
 
 use nix::errno::Errno;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The errors with which a file system rejects an operation as such, whatever the state of its disk.
@@ -18,7 +19,7 @@ const UNSUPPORTED: [Errno; 8] = [
 ];
 
 /// Returns a function that adds the operation, the file system of `dir` and the remedy to an error that
-/// means "unsupported". It keeps the error's kind, and leaves other errors unchanged.
+/// means "unsupported". The result has that kind. Other errors stay unchanged.
 pub(super) fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
         let errno = error.raw_os_error().map(Errno::from_raw);
@@ -34,8 +35,38 @@ pub(super) fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> 
             dir.display(),
             mount.map(|it| format!(" ({it})")).unwrap_or_default()
         );
-        io::Error::new(error.kind(), message)
+        io::Error::new(io::ErrorKind::Unsupported, message)
     }
+}
+
+/// Tries each operation of the store in a locked directory, so that a server on an unsuitable file
+/// system fails at its start instead of at its first truncation or purge.
+pub(super) fn check(dir: &Path) -> io::Result<()> {
+    match try_file_operations(dir) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => Err(error),
+        // The store handles a full or failing disk.
+        Ok(()) | Err(_) => sync_dir(dir),
+    }
+}
+
+fn try_file_operations(dir: &Path) -> io::Result<()> {
+    let [from, to] = [".probe.tmp", ".probe"].map(|name| dir.join(name));
+    let file = File::create(&from).map_err(explain("create a file", dir))?;
+    file.write_all_at(b"x", 0)
+        .map_err(explain("write at an offset (pwrite)", dir))?;
+    file.set_len(0)
+        .map_err(explain("truncate a file (ftruncate)", dir))?;
+    file.sync_data()
+        .map_err(explain("sync a file (fdatasync)", dir))?;
+    file.sync_all()
+        .map_err(explain("sync a file (fsync)", dir))?;
+    fs::rename(&from, &to).map_err(explain("rename a file", dir))?;
+    fs::remove_file(&to).map_err(explain("delete a file (unlink)", dir))
+}
+
+/// Adds the path to an error, and keeps its kind.
+pub(super) fn at(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Makes the names in a directory durable.

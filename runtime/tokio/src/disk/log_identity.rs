@@ -83,6 +83,11 @@ struct Expected {
 }
 
 impl Expected {
+    fn first_section(id: &str, stage: Stage, log: &Path) -> String {
+        let stage: &str = stage.into();
+        format!("{id}\n{stage}\n{}\n", log.display())
+    }
+
     fn read(dir: &Path) -> io::Result<Vec<Expected>> {
         let parse = |sections: &Sections| {
             let mut lines = sections[0].lines();
@@ -188,9 +193,11 @@ pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
             "an import into {shown_dir} did not finish: run the same `gamekeeper import` command again"
         )));
     }
-    // The first start creates the high-water mark, a segment and the epoch files, in this order,
-    // before it stores any transaction.
-    let problem = if !has_file(dir, is_epoch)? {
+    // The first start creates the ids, the high-water mark, a segment and the epoch files, in this
+    // order, before it stores any transaction.
+    let problem = if has_file(log, is_log)? && !mirrored::exists(dir, EXPECTED_FILE)? {
+        format!("{EXPECTED_FILE} and its copy are missing from {shown_dir}.")
+    } else if !has_file(dir, is_epoch)? {
         if stage == Stage::New && !has_file(dir, is_state)? {
             return Ok(());
         }
@@ -231,6 +238,7 @@ pub(super) struct Claim {
     dir: PathBuf,
     log: PathBuf,
     id: String,
+    stage: Stage,
     /// True if the previous process left files without a manifest, as after a crash.
     pub(super) needs_recovery: bool,
 }
@@ -285,8 +293,21 @@ impl Claim {
             dir: dir.into(),
             log: log.into(),
             id: renew(dir, log, stage, None)?,
+            stage,
             needs_recovery: false,
         })
+    }
+
+    /// Ends the stage `new` if the epoch files exist. Call this before they are reported durable, so
+    /// that their loss is detected even if the first run ends in a crash.
+    pub(super) fn update_stage(&mut self) -> io::Result<()> {
+        if self.stage == Stage::New && has_file(&self.dir, is_epoch)? {
+            sync_dir(&self.dir)?;
+            let fields = Expected::first_section(&self.id, Stage::Used, &self.log);
+            mirrored::write(&self.dir, EXPECTED_FILE, &[fields])?;
+            self.stage = Stage::Used;
+        }
+        Ok(())
     }
 
     /// Renews the id and records the manifest. Call this after the last write. Does nothing if
@@ -345,8 +366,7 @@ fn plan_renewal<'a>(
         sections: vec![format!("{current}\n{next}\n")],
     };
     let expect = |id: &str, manifest: Option<String>| {
-        let stage: &str = stage.into();
-        let fields = format!("{id}\n{stage}\n{}\n", log.display());
+        let fields = Expected::first_section(id, stage, log);
         Step {
             dir,
             name: EXPECTED_FILE,
@@ -390,8 +410,8 @@ fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
 
 fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
     if !mirrored::exists(dir, EXPECTED_FILE)? {
-        // A copy of a single directory need not include the id files.
-        return Ok(log == dir);
+        // A backup of a single directory can be read without any id, although no server starts on it.
+        return Ok(log == dir && !mirrored::exists(log, ID_FILE)?);
     }
     Ok(LogIds::read_matching(dir, log)?.is_some())
 }
@@ -680,6 +700,18 @@ mod tests {
                 write(if name == ID_FILE { &log } else { &dir }, &copy, "garbage");
             }
             assert!(!is_lost(dir.path(), mistyped.path()).expect("reads"));
+        }
+    }
+
+    #[test]
+    fn a_single_directory_needs_its_ids_too() {
+        let [dir, aside] = dirs();
+        create(&dir, &dir);
+        move_files(&[EXPECTED_FILE, "expected-log.copy"], &dir, &aside);
+        assert_rejected(&dir, &dir, "does not belong");
+        for names in [[ID_FILE, "log-id.copy"], ["epoch.a", "log.1"]] {
+            move_files(&names, &dir, &aside);
+            assert_rejected(&dir, &dir, "and its copy are missing");
         }
     }
 

@@ -5,7 +5,7 @@
 //! section is valid. An in-place write therefore need not truncate the file, and a long second
 //! section cannot damage a first one that fits into a sector.
 
-use super::file_system::{explain, sync_dir};
+use super::file_system::{at, explain, sync_dir};
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -15,26 +15,35 @@ use std::path::Path;
 const READS_MAX: usize = 3;
 
 /// The valid sections of an intact copy. There is at least one, and each ends with a newline.
-pub(super) type Sections = Vec<String>;
+pub type Sections = Vec<String>;
 
 pub(super) fn copy_names(name: &str) -> [String; 2] {
     [name.into(), format!("{name}.copy")]
 }
 
 /// True if either copy exists, even if it is damaged.
-pub(super) fn exists(dir: &Path, name: &str) -> io::Result<bool> {
+///
+/// # Errors
+/// If the directory cannot be searched.
+pub fn exists(dir: &Path, name: &str) -> io::Result<bool> {
     let [first, second] = copy_names(name).map(|copy| dir.join(copy));
     Ok(first.try_exists()? || second.try_exists()?)
 }
 
 /// Returns the intact copies. They differ if a write was interrupted.
-pub(super) fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
+///
+/// # Errors
+/// If the user may not read a copy.
+pub fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
     let copies = copy_names(name).map(|copy| read_copy(&dir.join(copy)));
     copies.into_iter().filter_map(Result::transpose).collect()
 }
 
 /// Makes `sections` durable in both copies. The names in `dir` must be durable.
-pub(super) fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
+///
+/// # Errors
+/// If a copy cannot be written. One that was intact remains, with the old or the new content.
+pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
     let content = encode(sections);
     let [first, second] = write_order(dir, name)?;
     for (copy, other) in [(&first, &second), (&second, &first)] {
@@ -49,7 +58,7 @@ pub(super) fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<(
                 }
                 overwrite(&dir.join(copy), &content)?;
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(at(&dir.join(copy), &error)),
         }
     }
     Ok(())
@@ -97,29 +106,21 @@ fn read_copy(path: &Path) -> io::Result<Option<Sections>> {
         match fs::read(path) {
             Ok(bytes) => return Ok(decode(&bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(at(path, &error));
+            }
             Err(_) => {}
         }
     }
     Ok(None)
 }
 
-/// Replaces a file atomically. It uses each kind of write that the store needs, so that a server on an
-/// unsuitable file system fails at its start instead of at its first truncation or purge.
 fn replace(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
-    match fs::remove_file(&temp) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        removed => removed.map_err(explain("delete a file (unlink)", dir))?,
-    }
-    let file = File::create_new(&temp).map_err(explain("create a file", dir))?;
-    file.write_all_at(content, 0)
-        .map_err(explain("write at an offset (pwrite)", dir))?;
-    file.set_len(content.len() as u64)
-        .map_err(explain("truncate a file (ftruncate)", dir))?;
-    file.sync_data()
-        .map_err(explain("sync a file (fdatasync)", dir))?;
-    fs::rename(&temp, dir.join(name)).map_err(explain("rename a file", dir))
+    let file = File::create(&temp)?;
+    file.write_all_at(content, 0)?;
+    file.sync_data()?;
+    fs::rename(&temp, dir.join(name)).map_err(explain("replace a file (rename)", dir))
 }
 
 fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {

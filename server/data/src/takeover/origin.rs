@@ -5,10 +5,11 @@
 //! it.
 
 use super::fence::{self, Stage};
-use super::{apache, at, has_joined, read_text, write_text};
+use super::{apache, at, has_joined};
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::{Epoch, Zxid};
 use gamekeeper_core::replication::zab::status::{Origin, Position};
+use gamekeeper_tokio::disk::mirrored;
 use std::io;
 use std::path::Path;
 
@@ -23,7 +24,7 @@ pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
     for (zxid, checksum) in &origin.checksums {
         text += &format!("{:x} {checksum:x}\n", zxid.0);
     }
-    write_text(&dir.join(ORIGIN_FILE), &text)
+    mirrored::write(dir, ORIGIN_FILE, &[text])
 }
 
 /// The origin that this server reports for the bootstrap.
@@ -42,13 +43,16 @@ pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
 
 /// The origin of this server's data, if that is an import.
 pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
-    let file = own_dir(&cfg.data_dir).join(ORIGIN_FILE);
+    let dir = own_dir(&cfg.data_dir);
+    if !mirrored::exists(&dir, ORIGIN_FILE).map_err(|error| at(&dir, error))? {
+        return Ok(None);
+    }
     let parse_hex = |text: &str| u64::from_str_radix(text, 16).ok();
     let parse_checksum = |line: &str| {
         let (zxid, checksum) = line.split_once(' ')?;
         Some((Zxid(parse_hex(zxid)?), parse_hex(checksum)?))
     };
-    let parse = |text: String| {
+    let parse = |text: &str| {
         let mut lines = text.strip_suffix('\n')?.lines();
         let line = lines.next()?;
         let is_manual = line.ends_with(MANUAL_SUFFIX);
@@ -63,13 +67,17 @@ pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
             checksums: lines.map(parse_checksum).collect::<Option<_>>()?,
         })
     };
-    match read_text(&file).map(|text| text.map(parse)) {
-        Ok(Some(Some(origin))) => Ok(Some(origin)),
-        Ok(None) => Ok(None),
+    let copies = mirrored::read(&dir, ORIGIN_FILE);
+    match copies.map(|copies| copies.iter().find_map(|sections| parse(&sections[0]))) {
+        Ok(Some(origin)) => Ok(Some(origin)),
         // Ignore a corrupt or unreadable file, because a server that has joined an epoch no longer
         // needs its origin.
         _ if has_joined(cfg) => Ok(None),
-        Ok(Some(None)) => Err(at(&file, "the file is corrupt: repeat the import")),
-        Err(error) => Err(error),
+        Ok(None) => Err(at(
+            &dir.join(ORIGIN_FILE),
+            "both copies are corrupt or unreadable: move the directory `gamekeeper` out of dataDir and \
+             dataLogDir, and repeat the import",
+        )),
+        Err(error) => Err(error.to_string()),
     }
 }
