@@ -107,7 +107,7 @@ pub(super) struct LogWriter {
     /// log.
     installable: Option<u64>,
     work: LogWork,
-    /// True from the first disk-full error until a write is durable again.
+    /// True from the first disk-full error until a write is durable again, or no command is left.
     full: bool,
     /// The last zxid once all queued commands have been executed.
     last: Zxid,
@@ -344,7 +344,11 @@ impl LogWriter {
     pub fn start_next(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         while matches!(self.work, LogWork::Idle) {
             match self.queue.front() {
-                None => return,
+                None => {
+                    // The commands that were waiting for space may have been dropped.
+                    self.full = false;
+                    return;
+                }
                 Some(LogCommand::Append(_)) if self.is_delayed => return,
                 Some(LogCommand::Append(_)) if self.layout.active_end >= self.segment_bytes => {
                     self.open(OpenReason::Roll, None, jobs, out);
@@ -643,9 +647,7 @@ impl LogWriter {
         layout.active_end = header.sealed;
         self.filled = header.sealed;
         match reason {
-            OpenReason::Roll | OpenReason::AfterFullDisk => {
-                self.full &= !self.queue.is_empty();
-            }
+            OpenReason::Roll | OpenReason::AfterFullDisk => {}
             OpenReason::Truncate(_) | OpenReason::Install { .. } => {
                 let steps = self.clear_obsolete();
                 let job = jobs.start(DiskLane::Log, steps, out);
@@ -713,8 +715,10 @@ impl LogWriter {
         if self.reported < last && self.limit.is_none_or(|l| last <= l) {
             self.report_durable(out);
         }
-        self.reported = last;
         self.lift_limit();
+        // A later truncation may remove more, and the entries that follow it are not durable yet.
+        let kept = self.limit.map_or(last, |limit| limit.min(last));
+        self.reported = self.reported.max(kept);
         out.events.push(LogEvent::Truncated { last }.into());
     }
 
