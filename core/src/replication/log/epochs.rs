@@ -243,7 +243,7 @@ impl EpochSaver {
         let mut steps = Vec::new();
         if std::mem::take(&mut self.temps_left) {
             let temps = [EPOCH_A, EPOCH_B].map(names::temp);
-            steps.push(super::jobs::delete_files(temps));
+            steps.push(JobStep::remove(temps.map(|file| DiskOp::Delete { file })));
             steps.push(JobStep::all(vec![DiskOp::SyncDir]));
         }
         steps.extend(rewrite_steps(copy));

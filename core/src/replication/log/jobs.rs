@@ -61,6 +61,15 @@ impl JobStep {
         }
     }
 
+    /// A step that deletes or renames files whose names must be gone afterwards. An earlier attempt may
+    /// already have removed them.
+    pub fn remove(ops: impl IntoIterator<Item = DiskOp>) -> JobStep {
+        JobStep {
+            ops: ops.into_iter().collect(),
+            ignored: Ignored::NotFound,
+        }
+    }
+
     /// Lets the job continue if this step fails on a full disk.
     pub fn ignore_no_space(mut self) -> JobStep {
         if self.ignored != Ignored::All {

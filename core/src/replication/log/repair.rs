@@ -20,8 +20,8 @@
 //!
 //! After a power loss between two steps, recovery reaches the same result. After a disk-full error,
 //! all steps are repeated with a new segment id. That retry plans from the files as they were first
-//! read, so the last step, which alone removes records and snapshots, ignores a full disk and never
-//! causes a retry.
+//! read, so the last step, which alone removes data that a plan may use, ignores a full disk and
+//! never causes a retry.
 
 use super::epochs;
 use super::high_water_mark::HighWaterMark;
@@ -86,7 +86,11 @@ pub(super) fn plan_repair(
 
     let mut steps = Vec::new();
     if !listing.temps.is_empty() {
-        steps.push(delete_files(listing.temps.iter().cloned()));
+        let is_reused = |file: &String| names::parse(file) == FileKind::SmallTemp;
+        let (reused, others): (Vec<_>, Vec<_>) = listing.temps.drain(..).partition(is_reused);
+        steps.push(delete_files(others));
+        let deletions = reused.into_iter().map(|file| DiskOp::Delete { file });
+        steps.push(JobStep::remove(deletions));
         steps.push(JobStep::all(vec![DiskOp::SyncDir]));
     }
     if let Some((last, scan)) = contents.scans.last_key_value()
@@ -113,6 +117,7 @@ pub(super) fn plan_repair(
     for (generation, zxid) in &listing.unconfirmed {
         steps.extend(snapshot_files::confirm(*generation, *zxid));
     }
+    steps.push(set_aside_later_snapshots(listing, contents, plan));
     steps.extend(open_steps(&header, data));
     let removals = remove_obsolete(listing, contents, plan).into_iter();
     steps.extend(removals.map(JobStep::ignore_no_space));
@@ -133,6 +138,32 @@ pub(super) fn plan_repair(
     }
 }
 
+/// Sets aside the corrupt snapshots that are ahead of the repaired log. This must succeed, because
+/// such a name proves a loss, and the next recovery could not distinguish it from a new loss.
+fn set_aside_later_snapshots(
+    listing: &mut Listing,
+    contents: &DiskContents,
+    plan: &RecoveryPlan,
+) -> JobStep {
+    let later = contents
+        .snapshots
+        .keys()
+        .filter(|key| is_ahead_of_log(key, plan));
+    JobStep::remove(later.map(|(generation, zxid)| {
+        set_aside(names::snapshot(*generation, *zxid), &mut listing.corrupt)
+    }))
+}
+
+fn is_ahead_of_log(&(generation, zxid): &(u64, Zxid), plan: &RecoveryPlan) -> bool {
+    generation == plan.generation && zxid > plan.last()
+}
+
+fn set_aside(file: String, corrupt: &mut BTreeSet<String>) -> DiskOp {
+    let to = names::corrupt(&file);
+    corrupt.insert(to.clone());
+    DiskOp::Rename { from: file, to }
+}
+
 fn remove_obsolete(
     listing: &mut Listing,
     contents: &DiskContents,
@@ -151,7 +182,7 @@ fn remove_obsolete(
     let segments = listing.segments.keys().filter(|id| !kept(id));
     let snapshots = kept_snapshots(contents, plan);
     let obsolete = contents.snapshots.keys();
-    let obsolete = obsolete.filter(|key| !snapshots.contains(key));
+    let obsolete = obsolete.filter(|key| !snapshots.contains(key) && !is_ahead_of_log(key, plan));
     let segments = segments.map(|id| names::segment(*id));
     let obsolete = obsolete.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
     // The new segment supersedes an intact active segment, and those of failed attempts.
@@ -163,9 +194,7 @@ fn remove_obsolete(
         if is_superseded || !awaits_leader {
             return DiskOp::Delete { file };
         }
-        let to = names::corrupt(&file);
-        listing.corrupt.insert(to.clone());
-        DiskOp::Rename { from: file, to }
+        set_aside(file, &mut listing.corrupt)
     };
     steps.push(JobStep::best_effort(
         segments.chain(obsolete).map(remove).collect(),
