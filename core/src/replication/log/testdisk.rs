@@ -4,7 +4,7 @@
 //! later sync has nothing left to write (row D5 of the fault model in `docs/SIMULATION.md`). Time,
 //! and power loss within one operation, are not simulated.
 
-use crate::base::disk::{DiskError, DiskOp, DiskSpace, DiskValue};
+use crate::base::disk::{DiskError, DiskOp, DiskSpace, DiskValue, Volume};
 use gamekeeper_io::simulated::{Error, Key, SECTOR_BYTES, Store, mix};
 use std::collections::BTreeMap;
 
@@ -20,6 +20,25 @@ impl Prng {
 
     pub fn below(&mut self, n: u64) -> u64 {
         self.next() % n
+    }
+
+    pub fn percent(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
+    }
+
+    /// A number below `bound`, which is a power of two. All orders of magnitude are equally likely.
+    pub fn log_uniform(&mut self, bound: u64) -> u64 {
+        let bits = self.below(bound.ilog2().into());
+        self.below(2 << bits)
+    }
+
+    /// An independent generator. Its use does not affect the later numbers of this one.
+    pub fn fork(&mut self) -> Prng {
+        Prng(self.next())
     }
 }
 
@@ -46,7 +65,7 @@ pub enum Fault {
 
 #[derive(Clone, Debug)]
 pub struct TestDisk {
-    store: Store,
+    pub files: Store,
     key: Key,
     pub executed: u64,
     /// The faults to inject, by operation index.
@@ -59,14 +78,14 @@ pub struct TestDisk {
     pub fails_reads: bool,
     /// The capacity of the disk, in bytes.
     pub bytes_max: u64,
-    /// The result of measuring the free space.
+    /// Overrides the result of measuring the free space.
     pub space: Option<DiskSpace>,
 }
 
 impl TestDisk {
     pub fn new(seed: u64) -> TestDisk {
         TestDisk {
-            store: Store::default(),
+            files: Store::default(),
             key: Key::new(seed, "disk"),
             executed: 0,
             faults: BTreeMap::new(),
@@ -100,70 +119,84 @@ impl TestDisk {
     }
 
     pub fn listing(&self) -> Vec<(String, u64)> {
-        self.store.list()
+        self.files.list()
     }
 
     /// The visible content of a file.
     pub fn bytes(&self, file: &str) -> Vec<u8> {
-        self.store.visible(file).expect("the file exists").to_vec()
+        self.files.visible(file).expect("the file exists").to_vec()
     }
 
     /// Writes a durable file without the store's knowledge.
     pub fn put_file(&mut self, file: &str, bytes: Vec<u8>) {
         // The file may already exist.
-        let _ = self.store.create(file);
-        (self.store.truncate(file, 0))
-            .and_then(|()| self.store.write(file, 0, bytes.into()))
-            .and_then(|()| self.store.sync(file))
+        let _ = self.files.create(file);
+        (self.files.truncate(file, 0))
+            .and_then(|()| self.files.write(file, 0, bytes.into()))
+            .and_then(|()| self.files.sync(file))
             .expect("the file exists");
-        self.store.sync_dir();
+        self.files.sync_dir();
     }
 
     /// Durably deletes a file without the store's knowledge.
     pub fn remove_file(&mut self, file: &str) {
         // The file may not exist.
-        let _ = self.store.delete(file);
-        self.store.sync_dir();
+        let _ = self.files.delete(file);
+        self.files.sync_dir();
     }
 
     pub fn make_unreadable(&mut self, file: &str, sector: usize) {
         let at = sector as u64 * SECTOR_BYTES;
-        self.store.make_unreadable(file, at..at + 1);
+        self.files.make_unreadable(file, at..at + 1);
     }
 
-    pub fn lose_power(&mut self, loss: PowerLoss) {
+    /// Returns a description of each change that a [`PowerLoss::Mix`] has undone.
+    pub fn lose_power(&mut self, loss: PowerLoss) -> Vec<String> {
         match loss {
-            PowerLoss::Keep => self.store.keep_unsynced(),
-            PowerLoss::Drop => self.store.lose_unsynced(),
-            PowerLoss::Mix(mut rng) => {
-                let _lost = self.store.lose_power(Key::new(rng.next(), "cut"));
-            }
+            PowerLoss::Keep => self.files.keep_unsynced(),
+            PowerLoss::Drop => self.files.lose_unsynced(),
+            PowerLoss::Mix(mut rng) => return self.files.lose_power(Key::new(rng.next(), "cut")),
+        }
+        Vec::new()
+    }
+
+    fn free_bytes(&self) -> u64 {
+        match self.bytes_max {
+            u64::MAX => u64::MAX,
+            bytes => bytes.saturating_sub(self.files.used()),
         }
     }
 
     fn succeed(&mut self, op: &DiskOp) -> Result<DiskValue, Error> {
         match op {
-            DiskOp::Create { file } => self.store.create(file)?,
+            DiskOp::Create { file } => self.files.create(file)?,
             DiskOp::Write { file, offset, data } => {
-                let used = self.store.used();
-                let len = self.store.visible(file).map_or(0, |bytes| bytes.len()) as u64;
-                let end = len.saturating_add(self.bytes_max - used);
+                let len = self.files.visible(file).map_or(0, |bytes| bytes.len()) as u64;
+                let end = len.saturating_add(self.free_bytes());
                 let part = end.saturating_sub(*offset).min(data.len() as u64) as usize;
-                self.store.write(file, *offset, data.slice(..part))?;
+                self.files.write(file, *offset, data.slice(..part))?;
                 if part < data.len() {
                     return Err(Error::NoSpace);
                 }
             }
-            DiskOp::Truncate { file, len } => self.store.truncate(file, *len)?,
-            DiskOp::Sync { file } => self.store.sync(file)?,
-            DiskOp::Rename { from, to } => self.store.rename(from, to)?,
-            DiskOp::Delete { file } => self.store.delete(file)?,
-            DiskOp::SyncDir => self.store.sync_dir(),
-            DiskOp::Space => return Ok(self.space.map_or(DiskValue::Done, DiskValue::Space)),
-            DiskOp::Read { file, offset, len } => {
-                return self.store.read(file, *offset, *len).map(DiskValue::Bytes);
+            DiskOp::Truncate { file, len } => self.files.truncate(file, *len)?,
+            DiskOp::Sync { file } => self.files.sync(file)?,
+            DiskOp::Rename { from, to } => self.files.rename(from, to)?,
+            DiskOp::Delete { file } => self.files.delete(file)?,
+            DiskOp::SyncDir => self.files.sync_dir(),
+            DiskOp::Space => {
+                let data = Volume {
+                    free_bytes: self.free_bytes(),
+                    total_bytes: self.bytes_max,
+                };
+                return Ok(DiskValue::Space(
+                    self.space.unwrap_or(DiskSpace { data, log: None }),
+                ));
             }
-            DiskOp::List => return Ok(DiskValue::Listing(self.store.list())),
+            DiskOp::Read { file, offset, len } => {
+                return self.files.read(file, *offset, *len).map(DiskValue::Bytes);
+            }
+            DiskOp::List => return Ok(DiskValue::Listing(self.files.list())),
         }
         Ok(DiskValue::Done)
     }
@@ -174,11 +207,11 @@ impl TestDisk {
         match op {
             DiskOp::Write { file, offset, data } => {
                 let part = key.upto(data.len() as u64) as usize;
-                self.store.write(file, *offset, data.slice(..part))
+                self.files.write(file, *offset, data.slice(..part))
             }
-            DiskOp::Sync { file } => self.store.sync_torn(file, key),
+            DiskOp::Sync { file } => self.files.sync_torn(file, key),
             DiskOp::SyncDir => {
-                self.store.fail_sync_dir(|nth| key.and(nth).chance(500));
+                self.files.fail_sync_dir(|nth| key.and(nth).chance(500));
                 Ok(())
             }
             DiskOp::Create { .. }
@@ -190,4 +223,9 @@ impl TestDisk {
             | DiskOp::Space => Ok(()),
         }
     }
+}
+
+/// True if the operation changes the disk.
+pub fn is_write(op: &DiskOp) -> bool {
+    !matches!(op, DiskOp::Read { .. } | DiskOp::List | DiskOp::Space)
 }

@@ -2,6 +2,8 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `promises` | what the store has promised, and the check of each event against that |
+//! | `search` | a seeded search through commands, faults and restarts |
 //! | `fixture` | a store, its disk, and a model of what the log must contain |
 //! | `crash` | power losses and process crashes at every operation |
 //! | `disk_errors` | errors and full disks at every operation |
@@ -14,4 +16,6 @@ mod corruption;
 mod crash;
 mod disk_errors;
 mod fixture;
+mod promises;
+mod search;
 mod short_scripts;

@@ -1,0 +1,318 @@
+//! One life: a process runs and crashes, copies of its disk are recovered, and the disk may then lose
+//! power or be damaged. The copies reveal a loss that the work of a later life could hide.
+
+use super::damage::Damage;
+use super::faults::Faults;
+use super::files::{self, Kind};
+use super::machine::{Machine, sample_config};
+use super::process::{LANES, Phase, Process};
+use super::recorder::{Decision, Recorder};
+use super::workload::Workload;
+use crate::base::disk::DiskOp;
+use crate::replication::log::StoreCommand;
+use crate::replication::log::testdisk::{PowerLoss, Prng};
+use crate::replication::log::tests::promises::{Verdict, Violation, require};
+use gamekeeper_io::simulated::Key;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+const RECOVERY_STEPS_MAX: u64 = 300;
+/// The number of steps for which a crash waits for its trigger.
+const TRIGGER_STEPS_MAX: u64 = 40;
+/// The time in which an idle store writes its high-water mark and retries its removals.
+const IDLE_MS: u64 = 2000;
+/// The space in which recovery must succeed, in addition to a copy of the log. It suffices for the
+/// small files, but not for a large snapshot.
+const RECOVERY_BYTES: u64 = 6000;
+
+const NEW_CONFIG_PERCENT: u64 = 30;
+const SMALL_DISK_PERCENT: u64 = 20;
+const RECOVERY_FAULTS_PERCENT: u64 = 30;
+const RUNNING_FAULTS_PERCENT: u64 = 60;
+const AIMED_FAULTS_PERCENT: u64 = 30;
+const POWER_LOSS_PERCENT: u64 = 25;
+const DAMAGE_PERCENT: u64 = 25;
+
+/// When a process crashes, unless its store stops earlier.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Crash {
+    InRecovery,
+    Anywhere,
+    AfterEvent,
+    AfterFault,
+    BeforeDirectorySync,
+    WhenIdle,
+}
+
+/// Runs the life `seed`. A panic counts as a violation.
+pub fn run(machine: &mut Machine, seed: u64, recorder: &mut Recorder) -> Verdict {
+    machine.path.push(seed);
+    recorder.note(|| format!("--- life {seed}"));
+    let rng = Prng(Key::new(seed, "life").word());
+    catch_unwind(AssertUnwindSafe(|| run_stages(machine, rng, recorder))).unwrap_or_else(|panic| {
+        let formatted = panic.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or(panic.downcast_ref::<&str>().copied());
+        Err(Violation {
+            promise: "the store does not panic",
+            details: message.unwrap_or_default().into(),
+        })
+    })
+}
+
+fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> Verdict {
+    if rng.percent(NEW_CONFIG_PERCENT) {
+        machine.config = sample_config(&mut rng);
+    }
+    let is_small = rng.percent(SMALL_DISK_PERCENT);
+    machine.limit_space(if is_small {
+        4000 + rng.log_uniform(1 << 15)
+    } else {
+        u64::MAX
+    });
+
+    let mut life = Life::new(Process::start(machine, recorder)?, &mut rng);
+    life.run_until_crash(&mut rng.fork())?;
+    let was_idle = life.crash == Crash::WhenIdle && life.process.phase == Phase::Running;
+    // A small disk retains only one snapshot, and so does an installation.
+    if life.process.has_failed_removal && machine.was_ever_damaged
+        || is_small
+        || machine.promises.is_installing()
+    {
+        machine.redundant_after = None;
+    }
+    check_copies(machine, was_idle, &mut rng.fork(), recorder)?;
+
+    let loss = rng.fork();
+    if rng.percent(POWER_LOSS_PERCENT) && recorder.take(Decision::PowerLoss(loss.0)) {
+        machine.lose_power(PowerLoss::Mix(loss), recorder);
+    }
+    let damage_count = if rng.percent(DAMAGE_PERCENT) {
+        rng.pick(&[1, 1, 2, 3])
+    } else {
+        0
+    };
+    for _ in 0..damage_count {
+        let mut rng = rng.fork();
+        if recorder.take(Decision::Damage(rng.0))
+            && let Some(damage) = Damage::after_crash(machine, &mut rng)
+        {
+            damage.apply(machine, recorder);
+        }
+    }
+    Ok(())
+}
+
+/// Recovers one copy of the disk after a power loss, and another one after damage as well.
+fn check_copies(
+    machine: &Machine,
+    was_idle: bool,
+    rng: &mut Prng,
+    recorder: &mut Recorder,
+) -> Verdict {
+    for is_damaged in [false, true] {
+        let trace_len = recorder.trace.len();
+        recorder.note(|| "--- a copy of the disk".into());
+        let mut copy = machine.clone();
+        let torn = PowerLoss::Mix(rng.fork());
+        copy.lose_power(rng.pick(&[PowerLoss::Drop, torn]), recorder);
+        let damage = if !is_damaged {
+            None
+        } else if was_idle && rng.percent(70) {
+            Damage::after_idle(&copy, rng)
+        } else if rng.percent(80)
+            && let Some(damage) = Damage::to_newest_snapshot(&copy, rng)
+        {
+            Some(damage)
+        } else {
+            Damage::to_one_epoch_file(&copy, rng)
+        };
+        if let Some(damage) = damage {
+            damage.apply(&mut copy, recorder);
+        }
+        copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
+        Process::start(&mut copy, recorder)?
+            .run_until(|process| process.phase != Phase::Recovering)?;
+        recorder.trace.truncate(trace_len);
+    }
+    Ok(())
+}
+
+/// The scheduler of one process.
+struct Life<'a> {
+    process: Process<'a>,
+    workload: Workload,
+    faults: Option<Faults>,
+    crash: Crash,
+    /// A lane whose operations and completions are delayed.
+    slow_lane: Option<usize>,
+    /// The probability of a command or a timeout while the disk is busy.
+    overlap_percent: u64,
+}
+
+impl<'a> Life<'a> {
+    fn new(process: Process<'a>, rng: &mut Prng) -> Life<'a> {
+        use Crash::*;
+        Life {
+            process,
+            workload: Workload::sample(rng),
+            faults: None,
+            crash: rng.pick(&[
+                InRecovery,
+                Anywhere,
+                AfterEvent,
+                AfterFault,
+                BeforeDirectorySync,
+                WhenIdle,
+            ]),
+            slow_lane: rng.percent(50).then_some(rng.below(LANES as u64) as usize),
+            overlap_percent: rng.pick(&[3, 15, 40]),
+        }
+    }
+
+    fn run_until_crash(&mut self, rng: &mut Prng) -> Verdict {
+        self.process.check_no_file_is_missing()?;
+        self.sample_faults(RECOVERY_FAULTS_PERCENT, rng.fork());
+        self.recover(rng.fork())?;
+        if self.crash != Crash::InRecovery && self.process.phase == Phase::Running {
+            self.sample_faults(RUNNING_FAULTS_PERCENT, rng.fork());
+            self.serve(rng.fork())?;
+        }
+        if self.crash == Crash::WhenIdle {
+            self.settle()?;
+        }
+        Ok(())
+    }
+
+    fn sample_faults(&mut self, percent: u64, mut rng: Prng) {
+        let is_taken = self.process.recorder.take(Decision::AllFaults(rng.0));
+        let is_aimed = rng.percent(AIMED_FAULTS_PERCENT);
+        let faults = match self.process.machine.damaged.last() {
+            // A device that has damaged a file is likely to fail on it again.
+            Some(file) if is_aimed => Some(Faults::aimed_at(Kind::of(file), &mut rng)),
+            Some(_) | None => rng.percent(percent).then(|| Faults::sample(&mut rng)),
+        };
+        self.faults = faults.filter(|_| is_taken);
+    }
+
+    fn recover(&mut self, mut rng: Prng) -> Verdict {
+        let steps = if self.crash == Crash::InRecovery {
+            8 + rng.below(40)
+        } else {
+            RECOVERY_STEPS_MAX
+        };
+        for _ in 0..steps {
+            let mut rng = rng.fork();
+            let lane = (0..LANES).find(|lane| self.process.is_busy(*lane));
+            match (self.process.phase, lane) {
+                (Phase::Running | Phase::Stopped, _) => break,
+                (_, Some(lane)) => {
+                    self.execute(lane, &mut rng);
+                    self.process.complete(lane)?;
+                }
+                (Phase::Unrepaired, None) if !self.process.is_full => {
+                    self.process
+                        .resume(rng.pick(&[StoreCommand::RetryReads, StoreCommand::Repair]))?;
+                }
+                (_, None) => {
+                    if rng.percent(30) {
+                        self.faults = None;
+                        self.process.machine.limit_space(u64::MAX);
+                    }
+                    self.process.tick()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn serve(&mut self, mut rng: Prng) -> Verdict {
+        let steps_max = rng.pick(&[20, 80, 80, 300]);
+        let steps = rng.below(steps_max);
+        for step in 0..steps + TRIGGER_STEPS_MAX {
+            let events = self.process.event_count;
+            let faults = self.process.machine.disk.failed.len();
+            self.step(&mut rng.fork())?;
+            let process = &self.process;
+            let is_triggered = step >= steps
+                && match self.crash {
+                    Crash::AfterEvent => process.event_count > events,
+                    Crash::AfterFault => process.machine.disk.failed.len() > faults,
+                    Crash::BeforeDirectorySync => {
+                        (0..LANES).any(|lane| process.next_op(lane) == Some(&DiskOp::SyncDir))
+                    }
+                    Crash::InRecovery | Crash::Anywhere | Crash::WhenIdle => true,
+                };
+            if is_triggered || process.phase == Phase::Stopped && process.is_disk_idle() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs one disk operation, timeout or command.
+    fn step(&mut self, rng: &mut Prng) -> Verdict {
+        let mut command = rng.fork();
+        let is_timeout = rng.percent(if self.process.is_full { 70 } else { 20 });
+        let delayed = self.slow_lane.filter(|_| rng.percent(85));
+        let first = rng.below(LANES as u64) as usize;
+        let mut lanes = (first..first + LANES).map(|lane| lane % LANES);
+        if !rng.percent(self.overlap_percent)
+            && let Some(lane) =
+                lanes.find(|lane| Some(*lane) != delayed && self.process.is_busy(*lane))
+        {
+            // Directory syncs complete in the order of their execution.
+            let is_ordered = self.process.next_op(lane) == Some(&DiskOp::SyncDir);
+            self.execute(lane, rng);
+            if is_ordered || Some(lane) != self.slow_lane || rng.percent(50) {
+                self.process.complete(lane)?;
+            }
+        } else if is_timeout {
+            self.process.tick()?;
+        } else if self.process.recorder.take(Decision::Command(command.0)) {
+            self.workload.submit(&mut self.process, &mut command)?;
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, lane: usize, rng: &mut Prng) {
+        let fault = match (&mut self.faults, self.process.next_op(lane)) {
+            (Some(faults), Some(op)) => faults.choose(op, rng),
+            _ => None,
+        };
+        let fault = fault.filter(|_| self.process.recorder.take(Decision::Fault(rng.0)));
+        self.process.execute(lane, fault);
+    }
+
+    /// Ends the faults, and checks that the store finishes its work and leaks nothing.
+    fn settle(&mut self) -> Verdict {
+        let process = &mut self.process;
+        process.recorder.note(|| "  the faults end".into());
+        process.machine.limit_space(u64::MAX);
+        process.run_until(|it| it.phase == Phase::Running)?;
+        self.workload.finish(process)?;
+        process.run_until(|it| {
+            it.machine.promises.is_all_durable() && !it.store.snapshot_busy() && !it.is_full
+        })?;
+        process.keep_reserve()?;
+        let end = process.now.plus_ms(IDLE_MS);
+        process.run_until(|it| it.now >= end)?;
+        if process.phase == Phase::Stopped {
+            return Ok(());
+        }
+        let store = &process.store;
+        let machine = &mut *process.machine;
+        require!(
+            store.durable() == machine.promises.last().zxid,
+            "an idle log is durable",
+            store.durable()
+        );
+        require!(
+            store.unwritten_bytes() + store.snapshot_backlog_bytes() == 0,
+            "an idle store has no backlog"
+        );
+        machine.promises.expect_commit_index();
+        if !machine.was_ever_damaged {
+            files::check_chain(&machine.disk)?;
+        }
+        files::check_retention(&machine.disk, machine.config.snapshots_kept)
+    }
+}

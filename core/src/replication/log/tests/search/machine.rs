@@ -1,0 +1,82 @@
+//! What outlives a process: the disk, the settings and the promises.
+
+use super::recorder::Recorder;
+use crate::base::FeatureLevel;
+use crate::base::ids::{Incarnation, Zxid};
+use crate::replication::log::StoreConfig;
+use crate::replication::log::testdisk::{PowerLoss, Prng, TestDisk};
+use crate::replication::log::tests::promises::{MayLose, Promises};
+use gamekeeper_io::simulated::Key;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone)]
+pub struct Machine {
+    /// The seeds of the lives so far.
+    pub path: Vec<u64>,
+    pub disk: TestDisk,
+    pub promises: Promises,
+    pub config: StoreConfig,
+    pub snapshot_bytes: usize,
+    /// The number of processes that have started.
+    pub starts: u64,
+    /// For each segment, the offset before which its own content proves that it was durable (row D3).
+    pub proven: BTreeMap<String, u64>,
+    /// The files that may still be damaged.
+    pub damaged: BTreeSet<String>,
+    pub was_ever_damaged: bool,
+    /// True if a snapshot has been taken since the log was last replaced or repaired.
+    pub has_local_snapshot: bool,
+    /// The store must survive the loss of one snapshot after this zxid (row D11).
+    pub redundant_after: Option<Zxid>,
+}
+
+impl Machine {
+    /// A machine with an empty disk.
+    pub fn new(seed: u64) -> Machine {
+        let mut rng = Prng(Key::new(seed, "machine").word());
+        Machine {
+            path: Vec::new(),
+            disk: TestDisk::new(seed),
+            promises: Promises::default(),
+            config: sample_config(&mut rng),
+            snapshot_bytes: rng.pick(&[0, 0, 0, 600, 600, 600, 600, 16_000]),
+            starts: 0,
+            proven: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            was_ever_damaged: false,
+            has_local_snapshot: false,
+            redundant_after: None,
+        }
+    }
+
+    pub fn record_damage(&mut self, loss: MayLose) {
+        self.promises.excuse(loss);
+        self.was_ever_damaged = true;
+        self.redundant_after = None;
+    }
+
+    pub fn limit_space(&mut self, free_bytes: u64) {
+        self.disk.bytes_max = self.disk.files.used().saturating_add(free_bytes);
+    }
+
+    pub fn lose_power(&mut self, loss: PowerLoss, recorder: &mut Recorder) {
+        let lost = self.disk.lose_power(loss.clone());
+        recorder.note(|| match loss {
+            PowerLoss::Drop => "power loss, which undoes all unsynced changes".into(),
+            PowerLoss::Keep | PowerLoss::Mix(_) => format!("power loss, which undoes {lost:?}"),
+        });
+    }
+}
+
+/// Samples limits that are small enough for one life to reach them.
+pub fn sample_config(rng: &mut Prng) -> StoreConfig {
+    StoreConfig {
+        segment_bytes: rng.pick(&[300, 700, 3000]),
+        batch_bytes_max: rng.pick(&[100, 300, 2000]),
+        large_batch_bytes: rng.pick(&[1, 300, 300]),
+        snapshots_kept: rng.pick(&[2, 2, 3]),
+        read_bytes: rng.pick(&[1500, 8192, 8192]),
+        new_incarnation: Incarnation::new(1),
+        level_max: FeatureLevel::LATEST,
+    }
+}
