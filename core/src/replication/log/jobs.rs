@@ -6,9 +6,9 @@
 //! complete. When a job fails, its later steps do not run. A step marked `best_effort`, such as
 //! deleting obsolete files, never fails the job.
 //!
-//! A failed directory sync is not the failure of one job, because it may drop the names that any job
-//! has created, even if the disk is only full. [`Jobs::done`] returns it as an error of the whole
-//! store, so the owner of a job never sees it and cannot retry it.
+//! A failed directory sync is not the failure of one job, because a journalling file system then fails
+//! every write until it is remounted. Whatever the error, [`Jobs::done`] returns it as an error of the
+//! whole store, so the owner of a job never sees it and cannot retry it.
 
 use super::leftovers::Leftovers;
 use super::{StoreError, StoreOut};
@@ -50,14 +50,6 @@ impl JobStep {
         JobStep {
             ops,
             ignored: Ignored::All,
-        }
-    }
-
-    /// An operation that succeeds even if its file does not exist.
-    pub fn if_present(op: DiskOp) -> JobStep {
-        JobStep {
-            ops: vec![op],
-            ignored: Ignored::NotFound,
         }
     }
 

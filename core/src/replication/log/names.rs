@@ -23,7 +23,7 @@ pub(super) enum FileKind {
     Segment(u64),
     /// A log segment that was not finished.
     SegmentTemp(u64),
-    /// A finished snapshot, under its final name or that of [`snapshot_confirming`].
+    /// A finished snapshot.
     Snapshot {
         /// The log's generation when the snapshot was taken.
         generation: u64,
@@ -64,11 +64,6 @@ pub(super) fn snapshot(generation: u64, zxid: Zxid) -> String {
     format!("snap.{generation:016x}.{:016x}", zxid.0)
 }
 
-/// The name of a snapshot between the two renames that confirm it.
-pub(super) fn snapshot_confirming(generation: u64, zxid: Zxid) -> String {
-    format!("{}.confirming", snapshot(generation, zxid))
-}
-
 /// The temporary name of a snapshot.
 pub(super) fn snapshot_temp(generation: u64, zxid: Zxid, serial: u64) -> String {
     temp(&format!("{}.{serial:016x}", snapshot(generation, zxid)))
@@ -96,12 +91,14 @@ pub(super) fn parse(file: &str) -> FileKind {
         ["epoch", "a" | "b", "tmp"] | ["mark", "tmp"] => Some(FileKind::SmallTemp),
         ["log", id] => number(id).map(FileKind::Segment),
         ["log", id, "tmp"] => number(id).map(FileKind::SegmentTemp),
-        ["snap", generation, zxid] | ["snap", generation, zxid, "confirming"] => number(generation)
-            .zip(hex(zxid))
-            .map(|(generation, zxid)| FileKind::Snapshot {
-                generation,
-                zxid: Zxid(zxid),
-            }),
+        ["snap", generation, zxid] => {
+            number(generation)
+                .zip(hex(zxid))
+                .map(|(generation, zxid)| FileKind::Snapshot {
+                    generation,
+                    zxid: Zxid(zxid),
+                })
+        }
         ["snap", generation, zxid, serial, "tmp"] => number(generation)
             .zip(hex(zxid))
             .zip(number(serial))

@@ -346,9 +346,6 @@ impl Recovery {
                     listing.temps.push(file.clone());
                 }
                 FileKind::Snapshot { generation, zxid } => {
-                    if file == names::snapshot_confirming(generation, zxid) {
-                        listing.unconfirmed.insert((generation, zxid));
-                    }
                     self.note_generation(generation);
                     self.contents.snapshots.insert((generation, zxid), true);
                     targets.push_back(ReadTarget::SnapshotHeader(generation, zxid));
@@ -386,16 +383,6 @@ impl Recovery {
         *next = (*next).max(generation.saturating_add(1));
     }
 
-    /// The name under which a snapshot was listed. If both exist, a confirmation keeps this one.
-    fn snapshot_name(&self, generation: u64, zxid: Zxid) -> String {
-        let name = names::snapshot(generation, zxid);
-        if self.lens.contains_key(&name) {
-            name
-        } else {
-            names::snapshot_confirming(generation, zxid)
-        }
-    }
-
     fn reader(&self, target: ReadTarget) -> FileReader {
         let (file, limit) = match target {
             ReadTarget::EpochCopy(0) => (EPOCH_A.to_owned(), COPY_BYTES_MAX),
@@ -403,12 +390,10 @@ impl Recovery {
             ReadTarget::HighWaterMark => (MARK.to_owned(), high_water_mark::FILE_BYTES),
             ReadTarget::Header(id) => (names::segment(id), HEADER_BYTES),
             ReadTarget::SnapshotHeader(generation, zxid) => (
-                self.snapshot_name(generation, zxid),
+                names::snapshot(generation, zxid),
                 snapshot_files::HEADER_BYTES,
             ),
-            ReadTarget::Snapshot(generation, zxid) => {
-                (self.snapshot_name(generation, zxid), u64::MAX)
-            }
+            ReadTarget::Snapshot(generation, zxid) => (names::snapshot(generation, zxid), u64::MAX),
             ReadTarget::Segment(id, limit) => (names::segment(id), limit),
         };
         let len = self.lens.get(&file).copied().unwrap_or(0).min(limit);

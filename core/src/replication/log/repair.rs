@@ -11,9 +11,9 @@
 //!    full disk they may occupy the space that the other steps need.
 //! 2. Replace both epoch files. If data was lost, this gives the directory a new
 //!    [`Incarnation`](crate::base::Incarnation).
-//! 3. Replace the high-water mark.
-//! 4. [Confirm](snapshot_files::confirm) the chosen snapshot, and any whose confirmation was
-//!    interrupted. Nothing on the disk shows whether an earlier process has failed to sync its name.
+//! 3. Replace the high-water mark. Every replacement syncs the directory, so all names that recovery
+//!    has listed are now durable. The later steps rely on that, and the earlier ones do not.
+//! 4. Set aside the corrupt snapshots that are ahead of the log.
 //! 5. Create the new segment. From this step on, every later recovery finds the same log.
 //! 6. Delete obsolete files. If data was lost and no leader has replaced it yet, rename them
 //!    instead, because they may hold the last copy of a committed transaction.
@@ -30,7 +30,6 @@ use super::names::{self, FileKind, MARK};
 use super::record::LogPosition;
 use super::recovery_plan::{DiskContents, RecoveryPlan};
 use super::segment::{EncodedSegment, SegmentHeader};
-use super::snapshot_files;
 use super::writer::{Indexed, LogLayout, open_steps, truncate_file};
 use crate::base::disk::DiskOp;
 use crate::base::ids::{Epoch, Zxid};
@@ -41,8 +40,6 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Listing {
     pub segments: BTreeMap<u64, u64>,
     pub temps: Vec<String>,
-    /// The snapshots to confirm, which may have either of their names.
-    pub unconfirmed: BTreeSet<(u64, Zxid)>,
     /// The files that this repair and earlier ones have set aside.
     pub corrupt: BTreeSet<String>,
     /// The first segment id that has never been used.
@@ -111,12 +108,6 @@ pub(super) fn plan_repair(
         steps.extend(epochs::rewrite_steps(copy));
     }
     steps.extend(replace_file(MARK, names::temp(MARK), mark.file()));
-    if let Some(chosen) = &contents.chosen {
-        listing.unconfirmed.insert((chosen.generation, chosen.zxid));
-    }
-    for (generation, zxid) in &listing.unconfirmed {
-        steps.extend(snapshot_files::confirm(*generation, *zxid));
-    }
     steps.push(set_aside_later_snapshots(listing, contents, plan));
     steps.extend(open_steps(&header, data));
     let removals = remove_obsolete(listing, contents, plan).into_iter();

@@ -1,6 +1,6 @@
 //! A disk for the store's tests, on which a chosen operation fails or is followed by a power loss.
 //!
-//! A failed sync keeps, drops or tears (by 512-byte sector) the writes that were not durable, and a
+//! A failed file sync keeps, drops or tears (by 512-byte sector) the writes that were not durable, and a
 //! later sync has nothing left to write (row D5 of the fault model in `docs/SIMULATION.md`). Time,
 //! and power loss within one operation, are not simulated.
 
@@ -76,6 +76,11 @@ pub struct TestDisk {
     pub full: bool,
     /// While true, reads fail.
     pub fails_reads: bool,
+    /// If true, a failed directory sync sets `needs_remount`, as on ext4, XFS and btrfs. In either case,
+    /// the changes of names stay pending.
+    pub aborts_journal: bool,
+    /// While true, every write fails. A remount acts as a power loss.
+    pub needs_remount: bool,
     /// The capacity of the disk, in bytes.
     pub bytes_max: u64,
     /// Overrides the result of measuring the free space.
@@ -92,6 +97,8 @@ impl TestDisk {
             failed: Vec::new(),
             full: false,
             fails_reads: false,
+            aborts_journal: false,
+            needs_remount: false,
             bytes_max: u64::MAX,
             space: None,
         }
@@ -104,6 +111,7 @@ impl TestDisk {
         self.executed += 1;
         self.failed.extend(fault.map(|_| op.clone()));
         let result = match fault {
+            _ if self.needs_remount && is_write(op) => Err(Error::Io),
             Some(Fault::Denied) => return Err(DiskError::Denied),
             Some(Fault::Io) => self.fail(op).and(Err(Error::Io)),
             Some(Fault::NoSpace) => self.fail(op).and(Err(Error::NoSpace)),
@@ -152,6 +160,7 @@ impl TestDisk {
 
     /// Returns a description of each change that a [`PowerLoss::Mix`] has undone.
     pub fn lose_power(&mut self, loss: PowerLoss) -> Vec<String> {
+        self.needs_remount = false;
         match loss {
             PowerLoss::Keep => self.files.keep_unsynced(),
             PowerLoss::Drop => self.files.lose_unsynced(),
@@ -211,7 +220,7 @@ impl TestDisk {
             }
             DiskOp::Sync { file } => self.files.sync_torn(file, key),
             DiskOp::SyncDir => {
-                self.files.fail_sync_dir(|nth| key.and(nth).chance(500));
+                self.needs_remount = self.aborts_journal;
                 Ok(())
             }
             DiskOp::Create { .. }

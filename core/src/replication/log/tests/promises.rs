@@ -100,6 +100,8 @@ pub enum MayLose {
     Redundancy,
     Entries,
     Epochs,
+    /// Without the newest segment, an obsolete one may pass for the log. Recovery must still report the loss.
+    NewestSegment,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -289,7 +291,7 @@ impl Promises {
         }
         let is_known = last == LogState::default() || self.known.contains(&last);
         require!(
-            is_known,
+            is_known || self.may_lose == MayLose::NewestSegment,
             "recovery returns a state that the log once had",
             last
         );
@@ -391,7 +393,7 @@ impl Promises {
         };
         let is_kept = is_origin(&self.epochs) || self.pending_epochs.iter().any(is_origin);
         require!(
-            is_kept || self.may_lose == MayLose::Epochs,
+            is_kept || self.may_lose >= MayLose::Epochs,
             "a repair keeps the rest of the epoch record",
             record,
             self.epochs

@@ -158,27 +158,6 @@ fn a_purge_never_risks_the_only_copy_of_the_data() {
 }
 
 #[test]
-fn a_purge_does_not_trust_a_snapshot_whose_directory_sync_failed() {
-    // The seed decides whether the failed sync loses the snapshot's name.
-    for seed in 0..6 {
-        let mut fixture = StoreFixture::new(seed);
-        fixture.complete(&[Epochs, Append(20)]);
-        let directory_sync = operations(&fixture, &[Snapshot]).end - 1;
-        fixture.disk.faults.insert(directory_sync, Fault::Io);
-        assert_eq!(finish(&mut fixture, &[Snapshot]), RunEnd::Failed);
-        restart_on_a_tight_disk(&mut fixture);
-        // A truncation syncs the directory, and thereby makes the deletions durable.
-        lose_power_after_each_operation(
-            &fixture,
-            &[RunUntilIdle, Append(1), RunUntilIdle, Truncate(1)],
-        );
-        let files = fixture.disk.listing().len();
-        fixture.run();
-        assert!(fixture.disk.listing().len() < files, "nothing was purged");
-    }
-}
-
-#[test]
 fn an_earlier_error_does_not_hide_a_failed_directory_sync() {
     let before = used_store();
     for script in [[Snapshot], [Install]] {
@@ -278,49 +257,6 @@ fn restart_with_a_hole(fixture: &mut StoreFixture, batch_bytes_max: usize) {
     fixture.restart(None);
 }
 
-/// Stores that have stopped at the directory sync of a snapshot. The seed decides whether the
-/// failed sync loses the snapshot's name.
-fn stores_with_an_unconfirmed_snapshot() -> impl Iterator<Item = StoreFixture> {
-    (0..6).map(|seed| {
-        let mut fixture = StoreFixture::new(seed);
-        fixture.complete(&[Epochs, Append(3), Tick]);
-        let directory_sync = operations(&fixture, &[Snapshot]).end - 1;
-        fixture.disk.faults.insert(directory_sync, Fault::Io);
-        assert_eq!(finish(&mut fixture, &[Snapshot]), RunEnd::Failed);
-        fixture
-    })
-}
-
-#[test]
-fn a_log_with_a_hole_does_not_trust_a_snapshot_whose_directory_sync_failed() {
-    for (batch_bytes_max, is_restarted) in [(4096, true), (100, false)] {
-        for mut fixture in stores_with_an_unconfirmed_snapshot() {
-            restart_with_a_hole(&mut fixture, batch_bytes_max);
-            fixture.recover_intact();
-            let restarted = StoreEvent::Probe(Probe::LogRestarted);
-            assert_eq!(fixture.events.contains(&restarted), is_restarted);
-            check_survives_power_loss(&fixture);
-        }
-    }
-}
-
-#[test]
-fn a_replaced_log_does_not_trust_a_snapshot_whose_directory_sync_failed() {
-    for failed in stores_with_an_unconfirmed_snapshot() {
-        let file = newest_file(&failed, "log.");
-        let mut missing = failed.clone();
-        missing.disk.remove_file(&file);
-        let mut unreadable = failed;
-        unreadable.disk.make_unreadable(&file, 0);
-        for mut fixture in [missing, unreadable] {
-            fixture.restart(None);
-            assert!(fixture.recover_corrupt().condition.lacks_data());
-            fixture.complete(&[Epochs, Append(3)]);
-            check_survives_power_loss(&fixture);
-        }
-    }
-}
-
 /// Fails each pending operation in turn, and crashes after it and after the next one.
 fn check_snapshot_survives_each_fault(before: &StoreFixture) {
     let snapshot = newest_file(before, "snap.");
@@ -372,18 +308,6 @@ fn a_restart_of_the_log_never_risks_its_snapshot() {
     }
 }
 
-/// The older segments may be corrupt even if recovery finds no hole, because it does not read them.
-#[test]
-fn a_snapshot_that_recovery_has_used_survives_a_power_loss() {
-    for mut fixture in stores_with_an_unconfirmed_snapshot() {
-        let snapshot = newest_file(&fixture, "snap.");
-        fixture.restart(None);
-        fixture.recover_intact();
-        fixture.check_recovery_is_durable();
-        assert_eq!(newest_file(&fixture, "snap."), snapshot);
-    }
-}
-
 /// Even the first attempt must succeed, because the offline tools do not wait for space.
 #[test]
 fn a_restart_of_the_log_needs_no_space_for_its_snapshot() {
@@ -406,47 +330,4 @@ fn a_restart_of_the_log_needs_no_space_for_its_snapshot() {
             .contains(&StoreEvent::Probe(Probe::LogRestarted))
     );
     assert!(!fixture.events.contains(&LogEvent::Full(true).into()));
-}
-
-/// Recovery does not scan the segments before the snapshot, so it finds no hole in them.
-#[test]
-fn a_log_without_its_start_does_not_trust_a_snapshot_whose_directory_sync_failed() {
-    for seed in 0..6 {
-        let mut failed = StoreFixture::new(seed);
-        failed.complete(&[Epochs, Append(20), Tick]);
-        let directory_sync = operations(&failed, &[Snapshot]).end - 1;
-        failed.disk.faults.insert(directory_sync, Fault::Io);
-        assert_eq!(finish(&mut failed, &[Snapshot]), RunEnd::Failed);
-        let file = names::segment(1);
-        let bytes = failed.disk.bytes(&file);
-
-        let mut transient = failed.clone();
-        transient.disk.make_unreadable(&file, 0);
-        restart_on_a_tight_disk(&mut transient);
-        transient.disk.put_file(&file, bytes);
-        // A new segment syncs the directory, and thereby makes the purge durable.
-        transient.complete(&[RunUntilIdle, Append(20)]);
-        check_survives_power_loss(&transient);
-
-        let mut missing = failed;
-        missing.disk.remove_file(&file);
-        missing.check_recovery_is_durable();
-    }
-}
-
-#[test]
-fn a_failed_rename_does_not_replace_a_snapshot_with_its_unverified_copy() {
-    let mut before = StoreFixture::new(1);
-    before.complete(&[Epochs, Install, Append(3)]);
-    let copy = format!("{}.confirming", newest_file(&before, "snap."));
-    before.disk.put_file(&copy, vec![0; 10]);
-    before.restart(None);
-    for n in operations(&before, &[]) {
-        for fault in [Fault::NoSpace, Fault::Io] {
-            let mut fixture = before.clone();
-            fixture.disk.faults.insert(n, fault);
-            fixture.run();
-            check_survives_power_loss(&fixture);
-        }
-    }
 }

@@ -18,6 +18,7 @@ enum Feature {
     /// The newest snapshot and the log hold the same entries.
     RedundantSnapshot,
     MayLoseData,
+    NeedsRemount,
     OnlyVisible(Kind),
     OnlyDurable(Kind),
     UnsyncedContent(Kind),
@@ -28,6 +29,10 @@ type Shape = BTreeSet<Feature>;
 
 fn shape_of(machine: &Machine) -> Shape {
     let files = &machine.disk.files;
+    if machine.disk.needs_remount {
+        // No process can change such a disk, so one of them is enough.
+        return Shape::from([Feature::NeedsRemount]);
+    }
     let mut shape = Shape::new();
     if machine.promises.may_lose > MayLose::Nothing {
         shape.insert(Feature::MayLoseData);

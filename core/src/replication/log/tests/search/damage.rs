@@ -9,7 +9,7 @@ use crate::replication::log::tests::promises::MayLose;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Effect {
-    FlippedBit,
+    ChangedByte,
     UnreadableSector,
     ZeroedTail,
     Removed,
@@ -42,9 +42,9 @@ impl Damage {
         Some(Damage {
             file,
             effect: rng.pick(&[
-                FlippedBit,
-                FlippedBit,
-                FlippedBit,
+                ChangedByte,
+                ChangedByte,
+                ChangedByte,
                 UnreadableSector,
                 ZeroedTail,
                 Removed,
@@ -66,10 +66,9 @@ impl Damage {
     /// Samples damage that is detectable after any crash, and together with any other such damage.
     pub fn after_crash(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
         let mut damage = Damage::sample(machine, rng)?;
-        let segments = Kind::Segment.select(&machine.disk.files.durable_list());
-        if segments.last() == Some(&damage.file) && damage.effect != Effect::UnreadableSector {
+        if damage.is_in_newest_segment(machine) && damage.effect != Effect::UnreadableSector {
             // Anything else could be a torn tail.
-            damage.effect = Effect::FlippedBit;
+            damage.effect = Effect::ChangedByte;
             damage.offset = rng.below(machine.proven[&damage.file]);
         }
         // Without the second epoch file, a disk may look as if it had never been used.
@@ -82,7 +81,8 @@ impl Damage {
         let mut damage = Damage::sample(machine, rng)?;
         damage.may_lose = match (Kind::of(&damage.file), damage.effect) {
             (Kind::Epochs, _) => MayLose::Nothing,
-            (Kind::Mark, Effect::FlippedBit | Effect::UnreadableSector) => MayLose::Redundancy,
+            (Kind::Mark, Effect::ChangedByte | Effect::UnreadableSector) => MayLose::Redundancy,
+            (_, Effect::Removed) if damage.is_in_newest_segment(machine) => MayLose::NewestSegment,
             _ => MayLose::Entries,
         };
         Some(damage)
@@ -97,7 +97,7 @@ impl Damage {
         Some(Damage {
             offset: rng.below(machine.disk.files.durable(&file)?.len() as u64),
             file,
-            effect: Effect::FlippedBit,
+            effect: Effect::ChangedByte,
             may_lose: if is_redundant {
                 MayLose::Redundancy
             } else {
@@ -115,7 +115,7 @@ impl Damage {
         Some(Damage {
             offset: rng.below(machine.disk.files.durable(file)?.len() as u64),
             file: file.into(),
-            effect: Effect::FlippedBit,
+            effect: Effect::ChangedByte,
             may_lose: if is_redundant {
                 MayLose::Nothing
             } else {
@@ -124,12 +124,23 @@ impl Damage {
         })
     }
 
+    fn is_in_newest_segment(&self, machine: &Machine) -> bool {
+        Kind::Segment
+            .select(&machine.disk.files.durable_list())
+            .last()
+            == Some(&self.file)
+    }
+
     pub fn apply(self, machine: &mut Machine, recorder: &mut Recorder) {
         recorder.note(|| format!("{self:?}"));
         let files = &mut machine.disk.files;
         let byte = self.offset..self.offset + 1;
         match self.effect {
-            Effect::FlippedBit => _ = files.corrupt(&self.file, byte, |bytes| bytes[0] ^= 1),
+            Effect::ChangedByte => {
+                _ = files.corrupt(&self.file, byte, |bytes| {
+                    bytes[0] = bytes[0].wrapping_add(1)
+                })
+            }
             Effect::UnreadableSector => _ = files.make_unreadable(&self.file, byte),
             Effect::ZeroedTail => {
                 _ = files.corrupt(&self.file, self.offset..u64::MAX, |bytes| bytes.fill(0))

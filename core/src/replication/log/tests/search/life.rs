@@ -30,6 +30,7 @@ const RECOVERY_FAULTS_PERCENT: u64 = 30;
 const RUNNING_FAULTS_PERCENT: u64 = 60;
 const AIMED_FAULTS_PERCENT: u64 = 30;
 const POWER_LOSS_PERCENT: u64 = 25;
+const REMOUNT_PERCENT: u64 = 85;
 const DAMAGE_PERCENT: u64 = 25;
 
 /// When a process crashes, unless its store stops earlier.
@@ -62,6 +63,7 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
     if rng.percent(NEW_CONFIG_PERCENT) {
         machine.config = sample_config(&mut rng);
     }
+    machine.disk.aborts_journal = rng.percent(50);
     let is_small = rng.percent(SMALL_DISK_PERCENT);
     machine.limit_space(if is_small {
         4000 + rng.log_uniform(1 << 15)
@@ -82,7 +84,12 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
     check_copies(machine, was_idle, &mut rng.fork(), recorder)?;
 
     let loss = rng.fork();
-    if rng.percent(POWER_LOSS_PERCENT) && recorder.take(Decision::PowerLoss(loss.0)) {
+    let percent = if machine.disk.needs_remount {
+        REMOUNT_PERCENT
+    } else {
+        POWER_LOSS_PERCENT
+    };
+    if rng.percent(percent) && recorder.take(Decision::PowerLoss(loss.0)) {
         machine.lose_power(PowerLoss::Mix(loss), recorder);
     }
     let damage_count = if rng.percent(DAMAGE_PERCENT) {
@@ -259,10 +266,8 @@ impl<'a> Life<'a> {
             && let Some(lane) =
                 lanes.find(|lane| Some(*lane) != delayed && self.process.is_busy(*lane))
         {
-            // Directory syncs complete in the order of their execution.
-            let is_ordered = self.process.next_op(lane) == Some(&DiskOp::SyncDir);
             self.execute(lane, rng);
-            if is_ordered || Some(lane) != self.slow_lane || rng.percent(50) {
+            if Some(lane) != self.slow_lane || rng.percent(50) {
                 self.process.complete(lane)?;
             }
         } else if is_timeout {
@@ -274,7 +279,11 @@ impl<'a> Life<'a> {
     }
 
     fn execute(&mut self, lane: usize, rng: &mut Prng) {
+        let files = &self.process.machine.disk.files;
         let fault = match (&mut self.faults, self.process.next_op(lane)) {
+            // Read errors could hide the first epoch record from one start and not from the next. That is harmless,
+            // because a record without a second copy was never reported durable.
+            (_, Some(DiskOp::Read { .. })) if files.durable("epoch.b").is_none() => None,
             (Some(faults), Some(op)) => faults.choose(op, rng),
             _ => None,
         };

@@ -19,6 +19,8 @@ pub struct Machine {
     pub snapshot_bytes: usize,
     /// The number of processes that have started.
     pub starts: u64,
+    /// The caller must not remove the entries up to this zxid.
+    pub committed: Zxid,
     /// For each segment, the offset before which its own content proves that it was durable (row D3).
     pub proven: BTreeMap<String, u64>,
     /// The files that may still be damaged.
@@ -41,6 +43,7 @@ impl Machine {
             config: sample_config(&mut rng),
             snapshot_bytes: rng.pick(&[0, 0, 0, 600, 600, 600, 600, 16_000]),
             starts: 0,
+            committed: Zxid::ZERO,
             proven: BTreeMap::new(),
             damaged: BTreeSet::new(),
             was_ever_damaged: false,

@@ -49,8 +49,7 @@ pub struct Process<'a> {
     pub store: Store,
     pub phase: Phase,
     pub now: Mono,
-    /// The caller must not remove the entries up to this zxid.
-    pub committed: Zxid,
+
     pub is_full: bool,
     pub event_count: usize,
     /// True if a damaged snapshot may remain, and later count as a retained one.
@@ -77,7 +76,7 @@ impl<'a> Process<'a> {
             recorder,
             phase: Phase::Recovering,
             now: Mono(0),
-            committed: Zxid::ZERO,
+
             is_full: false,
             event_count: 0,
             has_failed_removal: false,
@@ -336,7 +335,8 @@ impl<'a> Process<'a> {
             .as_ref()
             .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         self.machine.redundant_after.get_or_insert(snapshot);
-        self.committed = found.committed;
+        let last = found.tail.last().map_or(snapshot, |entry| entry.zxid);
+        self.machine.committed = self.machine.committed.min(last);
         self.phase = Phase::Running;
         Ok(())
     }

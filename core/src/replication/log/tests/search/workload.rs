@@ -207,7 +207,7 @@ impl Workload {
 /// Chooses a state of the log that includes all committed entries.
 fn choose_state(process: &Process, rng: &mut Prng) -> LogState {
     let log = process.machine.promises.log();
-    let first = log.partition_point(|state| state.zxid < process.committed);
+    let first = log.partition_point(|state| state.zxid < process.machine.committed);
     rng.pick(&log[first..])
 }
 
@@ -220,7 +220,7 @@ fn commit(process: &mut Process, rng: &mut Prng) -> LogState {
     process
         .recorder
         .note(|| format!("  Commit up to {:?}", state.zxid));
-    process.committed = state.zxid;
+    process.machine.committed = state.zxid;
     process.machine.promises.commit(state.zxid);
     process.store.set_committed(state.zxid, process.now);
     state
