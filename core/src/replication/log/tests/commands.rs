@@ -45,7 +45,10 @@ fn a_log_without_an_epoch_record_means_lost_promises() {
     let mut fixture = StoreFixture::new(1);
     fixture.complete(&[Append(2)]);
     fixture.restart(None);
-    assert_eq!(fixture.recover(), DiskCondition::EpochsLost);
+    assert_eq!(
+        fixture.recover_corrupt().condition,
+        DiskCondition::EpochsLost
+    );
 }
 
 #[test]
@@ -132,7 +135,7 @@ fn truncated_records_are_removed_from_the_disk() {
         fixture.run_script(&[Epochs, Append(30), RunUntilIdle]);
         fixture.complete(&[Truncate(append)]);
         let end = fixture.disk.listing();
-        let last = fixture.state().last();
+        let last = fixture.state().zxid;
         fixture.disk.lose_power(PowerLoss::Drop);
         assert_eq!(fixture.disk.listing(), end, "a deletion was not durable");
         for (file, _) in fixture.disk.listing() {
@@ -161,7 +164,7 @@ fn records_truncated_before_they_were_written_are_never_reported() {
     fixture.run_script(&[Append(1), Append(9), Run(3)]);
     assert_eq!(fixture.store.durable().counter(), 1);
     fixture.run_script(&[Truncate(9), Epochs, RunUntilIdle]);
-    let kept = fixture.state().last();
+    let kept = fixture.state().zxid;
     assert_eq!(fixture.store.durable(), kept);
     for event in &fixture.events {
         if let StoreEvent::Log(LogEvent::Durable { upto }) = event {
@@ -177,6 +180,30 @@ fn a_record_is_not_durable_because_a_truncated_one_was() {
     fixture.complete(&[Append(5)]);
     fixture.run_script(&[Truncate(3), ResumeEpoch, Append(2)]);
     assert_eq!(fixture.store.durable().counter(), 2);
+}
+
+#[test]
+fn a_truncation_does_not_make_the_records_after_a_later_one_durable() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.complete(&[Append(5)]);
+    fixture.run_script(&[Truncate(1), Truncate(2), ResumeEpoch, Append(2)]);
+    while !matches!(
+        fixture.events.last(),
+        Some(StoreEvent::Log(LogEvent::Truncated { .. }))
+    ) {
+        assert_eq!(fixture.run_to(fixture.disk.executed + 1), RunEnd::Limit);
+    }
+    assert_eq!(fixture.store.durable().counter(), 2);
+}
+
+#[test]
+fn a_disk_is_no_longer_full_once_the_waiting_records_are_truncated() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.full_between = Some((0, u64::MAX));
+    fixture.run_script(&[Append(3), Run(3), Truncate(3)]);
+    fixture.full_between = None;
+    fixture.run_script(&[Run(20)]);
+    assert!(fixture.events.contains(&LogEvent::Full(false).into()));
 }
 
 #[test]
@@ -295,43 +322,6 @@ fn the_same_seed_gives_the_same_run() {
         )
     };
     assert_eq!(run(), run());
-}
-
-/// Random scripts with random power losses, checked against the model.
-#[test]
-fn random_scripts_with_random_power_losses_lose_nothing() {
-    for seed in 0..250 {
-        let mut rng = Prng(seed);
-        let mut fixture = StoreFixture::new(seed);
-        fixture.complete(&[Epochs]);
-        for _ in 0..rng.below(40) + 10 {
-            let action = match rng.below(12) {
-                0 => Epochs,
-                1 => Truncate(rng.below(9) as usize),
-                2 => Snapshot,
-                3 if rng.below(3) == 0 => Install,
-                4 => Abort,
-                5 => Tick,
-                6 => RunUntilIdle,
-                7 | 8 => Run(rng.below(12) as u32),
-                _ => Append(rng.below(7) as u32),
-            };
-            // Only one installation may run at a time.
-            let end = match action {
-                Install | Abort => fixture.run_script(&[RunUntilIdle, action]),
-                _ => fixture.run_script(&[action]),
-            };
-            assert_eq!(end, RunEnd::Idle);
-            if rng.below(25) == 0 {
-                let loss = (rng.below(3) > 0).then(|| PowerLoss::Mix(Prng(rng.next())));
-                fixture.restart(loss);
-                assert_eq!(fixture.recover(), DiskCondition::Intact);
-            }
-        }
-        fixture.run_script(&[RunUntilIdle]);
-        assert!(fixture.all_durable(), "some commands never became durable");
-        fixture.check_still_works();
-    }
 }
 
 #[test]

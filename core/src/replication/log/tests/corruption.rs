@@ -108,7 +108,7 @@ fn last(recovered: &Recovered) -> Zxid {
 
 /// Recovers a corrupt disk, and checks that either nothing is lost or the corruption is reported.
 fn check_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
-    let before = fixture.state().last();
+    let before = fixture.state().zxid;
     fixture.restart(None);
     let recovered = fixture.recover_corrupt();
     let last = last(&recovered);
@@ -230,19 +230,16 @@ fn corrupt_last_record_beyond_the_high_water_mark_is_a_torn_tail() {
         let mut corrupt = fixture.clone();
         flip(&mut corrupt, &head.0, at, 1);
         corrupt.restart(None);
-        let recovered = corrupt.recover_corrupt();
-        if recovered.condition == DiskCondition::Intact && last(&recovered) < fixture.state().last()
-        {
+        let recovered = corrupt.run_recovery();
+        if recovered.condition == DiskCondition::Intact && last(&recovered) < fixture.state().zxid {
             assert_eq!(
                 last(&recovered),
                 before,
                 "more than the last record is lost, at {at}"
             );
             truncated += 1;
-            let reported = corrupt.state();
             corrupt.restart(Some(PowerLoss::Drop));
-            corrupt.recover();
-            assert_eq!(corrupt.state(), reported);
+            assert_eq!(corrupt.run_recovery(), recovered);
         }
     }
     assert!(truncated > 30, "{truncated} truncated");
@@ -268,7 +265,7 @@ fn an_unreadable_end_is_corruption_and_not_a_torn_tail() {
     let bytes = fixture.disk.bytes(&file)[..sector * 512].to_vec();
     torn.disk.put_file(&file, bytes);
     torn.restart(None);
-    assert_eq!(torn.recover_corrupt().condition, DiskCondition::Intact);
+    assert_eq!(torn.run_recovery().condition, DiskCondition::Intact);
     fixture.disk.make_unreadable(&file, sector);
     let condition = check_recovery(fixture, "unreadable");
     assert!(matches!(condition, DiskCondition::Corrupt { .. }));
@@ -431,7 +428,7 @@ fn corruption_of_all_snapshots_is_reported_and_not_treated_as_an_empty_disk() {
             flip(&mut fixture, &file, len / 2, 4);
         }
     }
-    let mark = fixture.state().last();
+    let mark = fixture.state().zxid;
     fixture.restart(None);
     let recovered = fixture.recover_corrupt();
     assert_eq!((recovered.snapshot, recovered.tail), (None, vec![]));
@@ -645,7 +642,7 @@ fn a_corrupt_header_is_detected_before_the_high_water_mark_reaches_its_segment()
     for appended in [0, 2] {
         let mut fixture =
             fixture_after(&[Append(2), Tick, Append(1), Truncate(1), Append(appended)]);
-        let logged = fixture.state().last();
+        let logged = fixture.state().zxid;
         let (file, _) = newest_segment(&fixture);
         flip(&mut fixture, &file, 20, 1);
         let condition = check_recovery(fixture, &file);

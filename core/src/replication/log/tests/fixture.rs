@@ -1,9 +1,6 @@
-//! A store, its disk, and a model of what the log must contain.
-//!
-//! The model is the list of commands submitted to the log (append, truncate, install) and the
-//! number of them that were reported durable. Recovery must return the log that results from some
-//! prefix of the commands, and that prefix must include all durable ones.
+//! A store and its disk, for scripted tests. [`Promises`] checks the events.
 
+use super::promises::{LogState, MayLose, Promises};
 use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
@@ -27,72 +24,7 @@ pub const CONFIG: StoreConfig = StoreConfig {
     level_max: crate::base::FeatureLevel::LATEST,
 };
 
-/// The expected content of the log.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct LogState {
-    root: Option<(Zxid, Bytes)>,
-    entries: Vec<Entry>,
-}
-
-impl LogState {
-    pub fn last(&self) -> Zxid {
-        self.entries.last().map_or(self.base(), |e| e.zxid)
-    }
-
-    pub fn base(&self) -> Zxid {
-        self.root.as_ref().map_or(Zxid::ZERO, |r| r.0)
-    }
-
-    /// The snapshot of this log at one of its zxids.
-    pub fn body(&self, zxid: Zxid) -> Option<Bytes> {
-        if zxid == self.base() {
-            return self.root.as_ref().map(|r| r.1.clone());
-        }
-        let upto = self.entries.iter().position(|e| e.zxid == zxid)?;
-        let mut crc = crc32fast::Hasher::new();
-        if let Some((_, body)) = &self.root {
-            crc.update(body);
-        }
-        for entry in &self.entries[..=upto] {
-            crc.update(&entry.zxid.0.to_le_bytes());
-            crc.update(&entry.payload);
-        }
-        let line = format!("{zxid:?} {:08x} ", crc.finalize());
-        Some(Bytes::from(line.repeat(40 + upto % 50)))
-    }
-
-    fn matches(&self, recovered: &Recovered) -> bool {
-        let from = match &recovered.snapshot {
-            None if self.root.is_some() => return false,
-            None => 0,
-            Some((zxid, body)) => {
-                if self.body(*zxid).as_ref() != Some(body) {
-                    return false;
-                }
-                self.entries.partition_point(|e| e.zxid <= *zxid)
-            }
-        };
-        self.entries[from..] == recovered.tail
-    }
-
-    /// True if recovery returned a prefix of this log: one of its snapshots and the records that
-    /// directly follow it.
-    pub fn begins_with(&self, recovered: &Recovered) -> bool {
-        let mut short = self.clone();
-        let last = recovered.tail.last().map(|e| e.zxid);
-        let last = last.or(recovered.snapshot.as_ref().map(|s| s.0));
-        let last = last.unwrap_or(Zxid::ZERO);
-        short.entries.retain(|e| e.zxid <= last);
-        (recovered.snapshot.is_none() && recovered.tail.is_empty()) || short.matches(recovered)
-    }
-}
-
-#[derive(Clone, Debug)]
-enum Command {
-    Append(Entry),
-    Truncate(Zxid),
-    Install(Zxid, Bytes),
-}
+const SNAPSHOT_BYTES: usize = 700;
 
 /// One step of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,8 +41,6 @@ pub enum Action {
     Snapshot,
     /// Installs a snapshot from the leader.
     Install,
-    /// Installs a snapshot from a leader that lacks the last record of this log.
-    InstallBehind,
     /// Starts to install a snapshot from the leader and aborts.
     Abort,
     /// Executes this many disk operations.
@@ -196,14 +126,6 @@ pub enum RunEnd {
     Failed,
 }
 
-/// The number of disk operations in the initial recovery and [`SCRIPT`].
-pub fn operations_of_the_script() -> u64 {
-    let mut fixture = StoreFixture::unopened(1);
-    assert_eq!(fixture.open_and_run_script(), RunEnd::Idle);
-    assert!(fixture.all_durable(), "some commands never became durable");
-    fixture.disk.executed
-}
-
 /// A store with its simulated disk.
 #[derive(Clone, Debug)]
 pub struct StoreFixture {
@@ -222,14 +144,7 @@ pub struct StoreFixture {
     is_full: bool,
     lanes: [VecDeque<DiskRequest>; 2],
     rng: Prng,
-    commands: Vec<Command>,
-    origin: LogState,
-    durable_commands: usize,
-    truncates_reported: usize,
-    installs_reported: usize,
-    committed_before_install: Zxid,
-    promises: Vec<EpochRecord>,
-    promises_durable: Option<usize>,
+    promises: Promises,
     /// The zxid of the last snapshot. The log is not truncated before it.
     committed: Zxid,
     epoch: u32,
@@ -239,7 +154,7 @@ impl StoreFixture {
     /// A recovered store on an empty disk.
     pub fn new(seed: u64) -> StoreFixture {
         let mut fixture = StoreFixture::unopened(seed);
-        assert_eq!(fixture.run(), RunEnd::Idle);
+        fixture.recover();
         fixture
     }
 
@@ -260,55 +175,27 @@ impl StoreFixture {
             is_full: false,
             lanes: [VecDeque::new(), VecDeque::new()],
             rng: Prng(seed ^ 0xabcd),
-            commands: Vec::new(),
-            origin: LogState::default(),
-            durable_commands: 0,
-            truncates_reported: 0,
-            installs_reported: 0,
-            committed_before_install: Zxid::ZERO,
-            promises: Vec::new(),
-            promises_durable: None,
+            promises: Promises::default(),
             committed: Zxid::ZERO,
-            epoch: 1,
+            epoch: 0,
         };
         fixture.process_output(out);
         fixture
     }
 
-    /// The store after the first `n` disk operations of its initial recovery and [`SCRIPT`].
-    pub fn after_operations(n: u64) -> StoreFixture {
-        let mut fixture = StoreFixture::unopened(1);
-        fixture.limit = Some(n);
-        fixture.open_and_run_script();
-        fixture.limit = None;
-        fixture
-    }
-
-    /// The state after the first `n` commands.
-    fn state_after(&self, n: usize) -> LogState {
-        let mut state = self.origin.clone();
-        for command in &self.commands[..n] {
-            match command {
-                Command::Append(entry) => state.entries.push(entry.clone()),
-                Command::Truncate(after) => state.entries.retain(|e| e.zxid <= *after),
-                Command::Install(zxid, body) => {
-                    state.root = Some((*zxid, body.clone()));
-                    state.entries.clear();
-                }
-            }
-        }
-        state
-    }
-
     /// The state after every command.
     pub fn state(&self) -> LogState {
-        self.state_after(self.commands.len())
+        self.promises.last()
     }
 
     /// True when every command was reported durable.
     pub fn all_durable(&self) -> bool {
-        self.durable_commands == self.commands.len()
-            && self.promises_durable.map_or(0, |n| n + 1) == self.promises.len()
+        self.promises.is_all_durable()
+    }
+
+    /// The last epoch record that was reported durable.
+    pub fn recovered_promise(&self) -> EpochRecord {
+        self.promises.durable_epochs()
     }
 
     /// Runs a script until its end, the limit or a failure.
@@ -329,14 +216,6 @@ impl StoreFixture {
         }
     }
 
-    /// Runs the initial recovery and then [`SCRIPT`].
-    pub fn open_and_run_script(&mut self) -> RunEnd {
-        match self.run() {
-            RunEnd::Idle => self.run_script(SCRIPT),
-            end => end,
-        }
-    }
-
     /// Runs until the disk has executed `limit` operations in total.
     pub fn run_to(&mut self, limit: u64) -> RunEnd {
         self.limit = Some(limit);
@@ -351,41 +230,36 @@ impl StoreFixture {
             Action::Append(n) => {
                 for _ in 0..n {
                     let entry = self.next_entry();
-                    self.commands.push(Command::Append(entry.clone()));
+                    self.promises.append(&entry);
                     self.store.log(LogCommand::Append(entry), &mut out);
                 }
                 self.store.timer(self.now, &mut out);
             }
             Action::Epochs => {
-                let accepted = self.promises.last().map_or(0, |p| p.accepted.0) + 1;
-                let incarnation = self.promises.last().and_then(|p| p.incarnation);
+                let last = self.promises.last_epochs();
                 let record = EpochRecord {
-                    accepted: Epoch(accepted),
-                    current: Epoch(accepted - 1),
-                    incarnation: incarnation.or(Some(Incarnation::new(1))),
+                    accepted: Epoch(last.accepted.0 + 1),
+                    current: last.accepted,
+                    incarnation: last.incarnation.or(Some(Incarnation::new(1))),
                     ..EpochRecord::default()
                 };
-                self.promises.push(record);
+                self.promises.save_epochs(record);
                 self.store
                     .command(StoreCommand::SaveEpochs(record.into()), &mut out);
             }
             Action::Truncate(n) => {
-                let state = self.state();
-                let at = state.entries.len().saturating_sub(n);
-                let after = match at {
-                    0 => state.base(),
-                    at => state.entries[at - 1].zxid,
-                };
-                let after = after.max(self.committed);
-                self.commands.push(Command::Truncate(after));
+                let log = self.promises.log();
+                let after = log[(log.len() - 1).saturating_sub(n)]
+                    .zxid
+                    .max(self.committed);
+                self.promises.truncate(after);
                 self.epoch += 1;
                 self.store.log(LogCommand::Truncate { after }, &mut out);
                 assert_eq!(self.store.last(), after);
             }
-            Action::ResumeEpoch => self.epoch = self.state().last().epoch().0,
+            Action::ResumeEpoch => self.epoch = self.state().zxid.epoch().0,
             Action::Snapshot => self.snapshot(&mut out),
             Action::Install => self.install(Zxid::new(Epoch(self.epoch + 1), 20), &mut out),
-            Action::InstallBehind => self.install(Zxid(self.state().last().0 - 1), &mut out),
             Action::Abort => {
                 let zxid = Zxid::new(Epoch(99), 9);
                 self.store
@@ -419,12 +293,7 @@ impl StoreFixture {
     }
 
     fn next_entry(&mut self) -> Entry {
-        let last = self.state().last();
-        let zxid = if last.epoch().0 == self.epoch {
-            Zxid::new(last.epoch(), last.counter() + 1)
-        } else {
-            Zxid::new(Epoch(self.epoch), 1)
-        };
+        let zxid = self.state().next_zxid(Epoch(self.epoch));
         let len = (zxid.0.wrapping_mul(2_654_435_761) >> 7) % 150;
         let fill = (zxid.0 ^ (zxid.0 >> 30)) as u8 | 1;
         Entry {
@@ -435,10 +304,11 @@ impl StoreFixture {
 
     fn snapshot(&mut self, out: &mut StoreOut) {
         let state = self.state();
-        let zxid = state.last();
-        let Some(body) = state.body(zxid).filter(|_| !self.store.snapshot_busy()) else {
+        let zxid = state.zxid;
+        if self.store.snapshot_busy() {
             return;
-        };
+        }
+        let body = state.snapshot(SNAPSHOT_BYTES);
         self.committed = zxid;
         self.store.snapshot_begin(zxid, out);
         for chunk in body.chunks(200) {
@@ -451,10 +321,9 @@ impl StoreFixture {
     /// Installs a snapshot from the leader. The snapshot lacks this server's uncommitted entries.
     fn install(&mut self, zxid: Zxid, out: &mut StoreOut) {
         self.epoch += 1;
-        let body = Bytes::from(format!("state of the leader at {zxid:?}. ").repeat(30));
-        self.committed_before_install = self.committed;
-        self.committed = zxid;
-        self.commands.push(Command::Install(zxid, body.clone()));
+        let state = LogState { zxid, hash: zxid.0 };
+        let body = state.snapshot(SNAPSHOT_BYTES);
+        self.promises.install(state);
         self.store.command(StoreCommand::InstallBegin { zxid }, out);
         for chunk in body.chunks(300) {
             let chunk = Bytes::copy_from_slice(chunk);
@@ -514,87 +383,19 @@ impl StoreFixture {
         false
     }
 
-    /// Handles the store's outputs and checks every event against the model.
+    /// Handles the store's outputs and checks its events, except the result of recovery.
     pub fn process_output(&mut self, out: StoreOut) {
-        if matches!(self.events.last(), Some(StoreEvent::Failed { .. })) {
-            assert!(
-                out.disk.is_empty() && out.events.is_empty(),
-                "a failed store emits {out:?}"
-            );
-        }
         for request in out.disk {
             let lane = usize::from(request.lane == DiskLane::Snapshot);
             self.lanes[lane].push_back(request);
         }
         for event in out.events {
-            self.check_event(&event);
+            match &event {
+                StoreEvent::Recovered(recovered) => self.recovered = Some(recovered.clone()),
+                StoreEvent::Log(LogEvent::Full(is_full)) => self.is_full = *is_full,
+                event => assert_eq!(self.promises.observe(event), Ok(())),
+            }
             self.events.push(event);
-        }
-    }
-
-    fn check_event(&mut self, event: &StoreEvent) {
-        match event {
-            StoreEvent::Log(event) => self.check_log_event(event),
-            StoreEvent::Recovered(recovered) => self.recovered = Some(recovered.clone()),
-            StoreEvent::SnapshotDurable { .. }
-            | StoreEvent::Corruption(_)
-            | StoreEvent::SnapshotFailed { .. }
-            | StoreEvent::Failed { .. }
-            | StoreEvent::Probe(_) => {}
-        }
-    }
-
-    fn check_log_event(&mut self, event: &LogEvent) {
-        match event {
-            LogEvent::Durable { upto } => {
-                let is = |c: &Command| matches!(c, Command::Append(e) if e.zxid == *upto);
-                let at = self.commands.iter().rposition(is);
-                let at = at.expect("an appended zxid is reported durable");
-                let is_removed = self.commands[at..].iter().any(|command| match command {
-                    Command::Append(_) => false,
-                    Command::Truncate(after) => after < upto,
-                    Command::Install(..) => true,
-                });
-                assert!(!is_removed, "{upto} is reported durable after its removal");
-                self.durable_commands = self.durable_commands.max(at + 1);
-            }
-            LogEvent::Truncated { last } => {
-                let is_truncate = |(_, c): &(usize, &Command)| matches!(c, Command::Truncate(_));
-                let mut truncates = self.commands.iter().enumerate().filter(is_truncate);
-                let (at, command) = truncates
-                    .nth(self.truncates_reported)
-                    .expect("a truncation was requested");
-                assert!(matches!(command, Command::Truncate(z) if z == last));
-                self.truncates_reported += 1;
-                self.durable_commands = self.durable_commands.max(at + 1);
-            }
-            LogEvent::Installed { zxid } => {
-                let inst = |(_, c): &(usize, &Command)| matches!(c, Command::Install(..));
-                let mut all = self.commands.iter().enumerate().filter(inst);
-                let (at, command) = all.nth(self.installs_reported).expect("an install began");
-                assert!(matches!(command, Command::Install(z, _) if z == zxid));
-                self.installs_reported += 1;
-                self.durable_commands = self.durable_commands.max(at + 1);
-            }
-            LogEvent::InstallFailed { .. } => {
-                let is = |c: &Command| matches!(c, Command::Install(..));
-                let at = self
-                    .commands
-                    .iter()
-                    .rposition(is)
-                    .expect("an install began");
-                self.commands.truncate(at);
-                self.committed = self.committed_before_install;
-                assert_eq!(self.store.last(), self.state().last());
-            }
-            LogEvent::EpochsDurable(record) => {
-                let at = self.promises.iter().position(|p| p == record);
-                self.promises_durable = Some(at.expect("the record was saved"));
-            }
-            LogEvent::Full(full) => {
-                assert_ne!(self.is_full, *full, "reported twice");
-                self.is_full = *full;
-            }
         }
     }
 
@@ -630,36 +431,35 @@ impl StoreFixture {
         self.process_output(out);
     }
 
-    fn forget_commands(&mut self) {
-        self.commands.clear();
-        self.durable_commands = 0;
-        self.truncates_reported = 0;
-        self.installs_reported = 0;
-    }
-
-    /// Completes recovery and checks the result against the model. The recovered log becomes the
-    /// model's new initial state, so later checks treat all of it as durable.
+    /// Completes recovery and checks the result. Later checks treat the recovered log as durable.
     pub fn recover(&mut self) -> DiskCondition {
         let recovered = self.run_recovery();
-        let fits = (self.durable_commands..=self.commands.len())
-            .rev()
-            .find(|n| self.state_after(*n).matches(&recovered));
-        let Some(fits) = fits else {
-            panic!(
-                "recovered {recovered:#?}\nfits no prefix of {:#?}\nfrom {} on, {:#?}",
-                self.commands,
-                self.durable_commands,
-                self.disk.listing()
-            );
-        };
-        assert_eq!(self.store.last(), self.state_after(fits).last());
+        let condition = recovered.condition;
+        // Some tests damage a snapshot that the log makes redundant.
+        self.promises.excuse(MayLose::Redundancy);
+        assert_eq!(
+            self.promises.observe(&StoreEvent::Recovered(recovered)),
+            Ok(())
+        );
+        assert_eq!(self.store.last(), self.state().zxid);
         assert_eq!(self.store.durable(), self.store.last());
-        self.accept_promises(recovered.epochs);
-        self.origin = self.state_after(fits);
-        self.forget_commands();
-        self.committed = recovered.snapshot.map_or(Zxid::ZERO, |s| s.0);
-        self.epoch = self.epoch.max(self.origin.last().epoch().0) + 1;
-        recovered.condition
+        self.committed = self.promises.durable_snapshot();
+        self.epoch += 1;
+        self.config.new_incarnation = Incarnation::new(1 + u64::from(self.epoch));
+        condition
+    }
+
+    /// Like [`StoreFixture::recover`], but recovery may report a loss and return a prefix of the log.
+    pub fn recover_corrupt(&mut self) -> Recovered {
+        let log = self.promises.log().to_vec();
+        self.promises.excuse(MayLose::Epochs);
+        self.recover();
+        let last = self.state();
+        assert!(
+            last.zxid < log[0].zxid || log.contains(&last),
+            "{last:?} is not in {log:?}"
+        );
+        self.run_recovery()
     }
 
     /// Completes recovery, which must find no corruption.
@@ -680,55 +480,6 @@ impl StoreFixture {
         self.restart(Some(PowerLoss::Drop));
         self.recover_intact();
         assert_eq!(self.state(), reported, "a recovered record was not durable");
-    }
-
-    /// Completes the recovery of a corrupt disk. The result must be a prefix of the expected log.
-    /// The test continues from there.
-    pub fn recover_corrupt(&mut self) -> Recovered {
-        let recovered = self.run_recovery();
-        let state = self.state();
-        assert!(
-            state.begins_with(&recovered),
-            "not a prefix: {recovered:#?}"
-        );
-        self.origin = LogState {
-            root: recovered.snapshot.clone(),
-            entries: recovered.tail.clone(),
-        };
-        self.forget_commands();
-        self.committed = self.origin.base();
-        self.epoch += 1;
-        if recovered.condition.lacks_data() {
-            assert_eq!(recovered.epochs.incarnation, Some(CONFIG.new_incarnation));
-            assert_eq!(recovered.epochs.current, Epoch::ZERO);
-            self.promises = vec![recovered.epochs];
-            self.promises_durable = Some(0);
-        }
-        recovered
-    }
-
-    /// The last promise reported durable.
-    pub fn recovered_promise(&self) -> EpochRecord {
-        self.promises[self.promises_durable.expect("a promise is durable")]
-    }
-
-    fn accept_promises(&mut self, found: EpochRecord) {
-        let Some(at) = self.promises.iter().position(|p| *p == found) else {
-            assert_eq!(self.promises_durable, None);
-            assert!(
-                found
-                    .incarnation
-                    .is_none_or(|new| new == CONFIG.new_incarnation)
-            );
-            self.promises = vec![found];
-            return;
-        };
-        assert!(
-            self.promises_durable.is_none_or(|d| d <= at),
-            "the epochs are older than reported"
-        );
-        self.promises.truncate(at + 1);
-        self.promises_durable = Some(at);
     }
 
     /// Checks that a recovered store still executes commands, and that their effects survive a

@@ -1,8 +1,6 @@
-//! Faults at every operation of short scripts. In a long script, a later snapshot replaces the log
-//! and thereby hides what an earlier fault has destroyed.
+//! Faults at every operation, in states that the search seldom reaches.
 
-use super::disk_errors::check_no_failed_sync_is_ignored;
-use super::fixture::Action::{self, *};
+use super::fixture::Action::*;
 use super::fixture::{RunEnd, StoreFixture};
 use crate::base::Probe;
 use crate::base::disk::{DiskOp, DiskSpace, SnapshotSize, Volume};
@@ -10,38 +8,11 @@ use crate::replication::log::testdisk::{Fault, PowerLoss};
 use crate::replication::log::{LogEvent, StoreEvent, StoreOut, names, segment};
 use std::ops::Range;
 
-/// Scripts for [`used_store`], in which commands overlap.
-const SCRIPTS: &[&[Action]] = &[
-    &[Epochs, Epochs, Tick],
-    &[Snapshot, Append(9)],
-    &[
-        Truncate(5),
-        ResumeEpoch,
-        Append(2),
-        RunUntilIdle,
-        Truncate(1),
-    ],
-    &[Append(2), InstallBehind, Append(1)],
-    // The local snapshot makes files obsolete, which are deleted during the first installation.
-    &[Snapshot, Install, RunUntilIdle, Install],
-];
-
-/// A store with a snapshot from the leader, a local snapshot, and records after both.
-fn used_store() -> StoreFixture {
-    let mut fixture = StoreFixture::new(1);
-    fixture.complete(&[Epochs, Install, Append(2), Snapshot, Append(6)]);
-    fixture
-}
-
-fn finish(fixture: &mut StoreFixture, script: &[Action]) -> RunEnd {
-    fixture.run_script(&[script, &[RunUntilIdle]].concat())
-}
-
-/// The numbers of the disk operations that are pending or that `script` causes.
-fn operations(before: &StoreFixture, script: &[Action]) -> Range<u64> {
+/// The numbers of the disk operations that are pending.
+fn operations(before: &StoreFixture) -> Range<u64> {
     let mut fixture = before.clone();
-    assert_eq!(finish(&mut fixture, script), RunEnd::Idle);
-    assert!(fixture.all_durable(), "{script:?}");
+    assert_eq!(fixture.run(), RunEnd::Idle);
+    assert!(fixture.all_durable());
     before.disk.executed..fixture.disk.executed
 }
 
@@ -53,67 +24,20 @@ fn check_survives_power_loss(stopped: &StoreFixture) {
     }
 }
 
-fn lose_power_after_each_operation(before: &StoreFixture, script: &[Action]) {
-    for n in operations(before, script) {
+fn lose_power_after_each_operation(before: &StoreFixture) {
+    for n in operations(before) {
         let mut stopped = before.clone();
-        stopped.limit = Some(n + 1);
-        finish(&mut stopped, script);
-        stopped.limit = None;
+        stopped.run_to(n + 1);
         check_survives_power_loss(&stopped);
-    }
-}
-
-fn fail_each_operation(before: &StoreFixture, script: &[Action]) {
-    for n in operations(before, script) {
-        let mut fixture = before.clone();
-        fixture.disk.faults.insert(n, Fault::Io);
-        let end = finish(&mut fixture, script);
-        check_no_failed_sync_is_ignored(&fixture, end);
-        check_survives_power_loss(&fixture);
-        // A failed store must ignore the completions of the operations in flight.
-        while fixture.run() == RunEnd::Failed {}
-    }
-}
-
-#[test]
-fn overlapping_commands_survive_a_power_loss() {
-    for script in SCRIPTS {
-        lose_power_after_each_operation(&used_store(), script);
-    }
-}
-
-#[test]
-fn overlapping_commands_survive_a_failed_operation() {
-    for script in SCRIPTS {
-        fail_each_operation(&used_store(), script);
-    }
-}
-
-#[test]
-fn overlapping_commands_survive_a_full_disk() {
-    let before = used_store();
-    for script in SCRIPTS {
-        for n in operations(&before, script) {
-            let case = format!("{script:?} at operation {n}");
-            let mut fixture = before.clone();
-            fixture.full_between = Some((n, n + 6));
-            assert_eq!(finish(&mut fixture, script), RunEnd::Idle, "{case}");
-            assert!(fixture.all_durable(), "{case}");
-            assert_eq!(fixture.store.unwritten_bytes(), 0, "{case}");
-            for (file, _) in fixture.disk.listing() {
-                assert!(!file.ends_with(".tmp"), "{case} leaves {file}");
-            }
-            fixture.full_between = None;
-            check_survives_power_loss(&fixture);
-        }
     }
 }
 
 #[test]
 fn a_failed_directory_sync_of_a_superseded_snapshot_stops_the_store() {
-    let mut fixture = used_store();
+    let mut fixture = StoreFixture::new(1);
+    fixture.complete(&[Epochs, Install, Append(2), Snapshot, Append(6)]);
     let zxid = fixture.store.last();
-    let body = fixture.state().body(zxid).expect("the zxid is in the log");
+    let body = fixture.state().snapshot(0);
     let mut out = StoreOut::default();
     fixture.store.snapshot_begin(zxid, &mut out);
     fixture.store.snapshot_chunk(body, &mut out);
@@ -129,7 +53,15 @@ fn a_failed_directory_sync_of_a_superseded_snapshot_stops_the_store() {
     let mut out = StoreOut::default();
     fixture.store.snapshot_end(&mut out);
     fixture.process_output(out);
-    fail_each_operation(&fixture, &[]);
+    for n in operations(&fixture) {
+        let mut fixture = fixture.clone();
+        fixture.disk.faults.insert(n, Fault::Io);
+        let end = fixture.run();
+        if fixture.disk.failed == [DiskOp::SyncDir] {
+            assert_eq!(end, RunEnd::Failed, "operation {n}");
+        }
+        check_survives_power_loss(&fixture);
+    }
 }
 
 /// Restarts the process on a disk that is so full that the store keeps only its newest snapshot.
@@ -150,73 +82,6 @@ fn restart_on_a_tight_disk(fixture: &mut StoreFixture) {
 }
 
 #[test]
-fn a_purge_never_risks_the_only_copy_of_the_data() {
-    let mut fixture = StoreFixture::new(1);
-    fixture.complete(&[Epochs, Install]);
-    restart_on_a_tight_disk(&mut fixture);
-    lose_power_after_each_operation(&fixture, &[]);
-}
-
-#[test]
-fn an_earlier_error_does_not_hide_a_failed_directory_sync() {
-    let before = used_store();
-    for script in [[Snapshot], [Install]] {
-        for n in operations(&before, &script) {
-            let mut fixture = before.clone();
-            fixture.disk.faults = [(n, Fault::Io), (n + 1, Fault::Io)].into();
-            let end = finish(&mut fixture, &script);
-            check_no_failed_sync_is_ignored(&fixture, end);
-        }
-    }
-}
-
-#[test]
-fn a_directory_sync_that_fails_on_a_full_disk_stops_the_store() {
-    let before = used_store();
-    let script = [Snapshot, Append(9)];
-    for n in operations(&before, &script) {
-        let mut fixture = before.clone();
-        fixture.disk.faults.insert(n, Fault::NoSpace);
-        let has_stopped = finish(&mut fixture, &script) == RunEnd::Failed;
-        let failed = &fixture.disk.failed;
-        assert_eq!(has_stopped, failed.contains(&DiskOp::SyncDir), "{failed:?}");
-        check_survives_power_loss(&fixture);
-    }
-}
-
-/// The first attempt of a repair copies a short segment and deletes it, but a retry would keep it.
-#[test]
-fn a_recovery_that_runs_out_of_space_at_any_operation_loses_nothing() {
-    let mut before = StoreFixture::new(1);
-    before.complete(&[Epochs, Append(1), Tick]);
-    before.restart(None);
-    for n in operations(&before, &[]) {
-        let mut fixture = before.clone();
-        fixture.disk.faults.insert(n, Fault::NoSpace);
-        fixture.run();
-        check_survives_power_loss(&fixture);
-        fixture.check_recovery_is_durable();
-    }
-}
-
-#[test]
-fn a_truncation_needs_no_space_to_remove_obsolete_records() {
-    let before = used_store();
-    let script = [Truncate(1), ResumeEpoch, Append(2)];
-    for n in operations(&before, &script) {
-        let mut fixture = before.clone();
-        fixture.disk.faults.insert(n, Fault::NoSpace);
-        finish(&mut fixture, &script);
-        let failed = &fixture.disk.failed;
-        assert!(
-            fixture.all_durable() || *failed == [DiskOp::SyncDir],
-            "{failed:?}"
-        );
-        check_survives_power_loss(&fixture);
-    }
-}
-
-#[test]
 fn a_repair_is_not_retried_once_its_segment_exists() {
     let newest_segment = |fixture: &StoreFixture| {
         let mut files = fixture.disk.listing().into_iter().map(|(file, _)| file);
@@ -230,7 +95,7 @@ fn a_repair_is_not_retried_once_its_segment_exists() {
         assert_eq!(before.run_to(before.disk.executed + 1), RunEnd::Limit);
     }
     let mut has_truncated = false;
-    for n in operations(&before, &[]) {
+    for n in operations(&before) {
         let mut fixture = before.clone();
         fixture.disk.faults.insert(n, Fault::NoSpace);
         fixture.run();
@@ -260,8 +125,8 @@ fn restart_with_a_hole(fixture: &mut StoreFixture, batch_bytes_max: usize) {
 /// Fails each pending operation in turn, and crashes after it and after the next one.
 fn check_snapshot_survives_each_fault(before: &StoreFixture) {
     let snapshot = newest_file(before, "snap.");
-    lose_power_after_each_operation(before, &[]);
-    for n in operations(before, &[]) {
+    lose_power_after_each_operation(before);
+    for n in operations(before) {
         for fault in [Fault::Io, Fault::NoSpace] {
             let mut fixture = before.clone();
             fixture.disk.faults.insert(n, fault);
@@ -288,7 +153,7 @@ fn a_restart_of_the_log_never_risks_its_snapshot() {
     before.complete(&[Epochs, Append(3), Snapshot]);
     restart_with_a_hole(&mut before, 4096);
     check_snapshot_survives_each_fault(&before);
-    for n in operations(&before, &[]) {
+    for n in operations(&before) {
         let mut fixture = before.clone();
         fixture.disk.faults.insert(n, Fault::NoSpace);
         if fixture.run() == RunEnd::Failed {

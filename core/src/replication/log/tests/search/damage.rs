@@ -75,9 +75,18 @@ impl Damage {
         (damage.file != "epoch.b" || damage.effect != Effect::Removed).then_some(damage)
     }
 
+    /// Samples damage to a disk that is recovered only once.
+    pub fn for_copy(machine: &Machine, was_idle: bool, rng: &mut Prng) -> Option<Damage> {
+        if was_idle && rng.percent(70) {
+            return Damage::after_idle(machine, rng);
+        }
+        let snapshot = Damage::to_newest_snapshot(machine, rng).filter(|_| rng.percent(80));
+        snapshot.or_else(|| Damage::to_one_epoch_file(machine, rng))
+    }
+
     /// Samples the only damage to a store that was idle. Its high-water mark covers the whole log, and
     /// its small records have two intact copies.
-    pub fn after_idle(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
+    fn after_idle(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
         let mut damage = Damage::sample(machine, rng)?;
         damage.may_lose = match (Kind::of(&damage.file), damage.effect) {
             (Kind::Epochs, _) => MayLose::Nothing,
@@ -89,7 +98,7 @@ impl Damage {
     }
 
     /// Corrupts the newest snapshot, so that recovery must read the log that the snapshot covers.
-    pub fn to_newest_snapshot(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
+    fn to_newest_snapshot(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
         let zxid = machine.promises.durable_snapshot();
         let names = Kind::Snapshot.select(&machine.disk.files.durable_list());
         let file = names.into_iter().rfind(|name| has_number(name, zxid.0))?;
@@ -107,7 +116,7 @@ impl Damage {
     }
 
     /// Corrupts one epoch file, which is harmless unless the other one was being written.
-    pub fn to_one_epoch_file(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
+    fn to_one_epoch_file(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
         let promises = &machine.promises;
         let is_redundant = promises.last_epochs() == promises.durable_epochs()
             && promises.may_lose == MayLose::Nothing;

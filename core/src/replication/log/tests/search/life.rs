@@ -29,6 +29,7 @@ const SMALL_DISK_PERCENT: u64 = 20;
 const RECOVERY_FAULTS_PERCENT: u64 = 30;
 const RUNNING_FAULTS_PERCENT: u64 = 60;
 const AIMED_FAULTS_PERCENT: u64 = 30;
+const FRAGILE_COPY_PERCENT: u64 = 30;
 const POWER_LOSS_PERCENT: u64 = 25;
 const REMOUNT_PERCENT: u64 = 85;
 const DAMAGE_PERCENT: u64 = 25;
@@ -81,7 +82,14 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
     {
         machine.redundant_after = None;
     }
-    check_copies(machine, was_idle, &mut rng.fork(), recorder)?;
+    check_copy(machine, sample_loss(&mut rng), |_| None, recorder)?;
+    let loss = sample_loss(&mut rng);
+    check_copy(
+        machine,
+        loss,
+        |copy| Damage::for_copy(copy, was_idle, &mut rng.fork()),
+        recorder,
+    )?;
 
     let loss = rng.fork();
     let percent = if machine.disk.needs_remount {
@@ -108,38 +116,28 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
     Ok(())
 }
 
-/// Recovers one copy of the disk after a power loss, and another one after damage as well.
-fn check_copies(
+fn sample_loss(rng: &mut Prng) -> PowerLoss {
+    let torn = PowerLoss::Mix(rng.fork());
+    rng.pick(&[PowerLoss::Drop, torn])
+}
+
+/// Recovers a copy of the disk in little space, after a power loss and possibly damage.
+fn check_copy(
     machine: &Machine,
-    was_idle: bool,
-    rng: &mut Prng,
+    loss: PowerLoss,
+    damage: impl FnOnce(&Machine) -> Option<Damage>,
     recorder: &mut Recorder,
 ) -> Verdict {
-    for is_damaged in [false, true] {
-        let trace_len = recorder.trace.len();
-        recorder.note(|| "--- a copy of the disk".into());
-        let mut copy = machine.clone();
-        let torn = PowerLoss::Mix(rng.fork());
-        copy.lose_power(rng.pick(&[PowerLoss::Drop, torn]), recorder);
-        let damage = if !is_damaged {
-            None
-        } else if was_idle && rng.percent(70) {
-            Damage::after_idle(&copy, rng)
-        } else if rng.percent(80)
-            && let Some(damage) = Damage::to_newest_snapshot(&copy, rng)
-        {
-            Some(damage)
-        } else {
-            Damage::to_one_epoch_file(&copy, rng)
-        };
-        if let Some(damage) = damage {
-            damage.apply(&mut copy, recorder);
-        }
-        copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
-        Process::start(&mut copy, recorder)?
-            .run_until(|process| process.phase != Phase::Recovering)?;
-        recorder.trace.truncate(trace_len);
+    let trace_len = recorder.trace.len();
+    recorder.note(|| "--- a copy of the disk".into());
+    let mut copy = machine.clone();
+    copy.lose_power(loss, recorder);
+    if let Some(damage) = damage(&copy) {
+        damage.apply(&mut copy, recorder);
     }
+    copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
+    Process::start(&mut copy, recorder)?.run_until(|process| process.phase != Phase::Recovering)?;
+    recorder.trace.truncate(trace_len);
     Ok(())
 }
 
@@ -212,7 +210,7 @@ impl<'a> Life<'a> {
             match (self.process.phase, lane) {
                 (Phase::Running | Phase::Stopped, _) => break,
                 (_, Some(lane)) => {
-                    self.execute(lane, &mut rng);
+                    self.execute(lane, &mut rng)?;
                     self.process.complete(lane)?;
                 }
                 (Phase::Unrepaired, None) if !self.process.is_full => {
@@ -266,7 +264,7 @@ impl<'a> Life<'a> {
             && let Some(lane) =
                 lanes.find(|lane| Some(*lane) != delayed && self.process.is_busy(*lane))
         {
-            self.execute(lane, rng);
+            self.execute(lane, rng)?;
             if Some(lane) != self.slow_lane || rng.percent(50) {
                 self.process.complete(lane)?;
             }
@@ -278,7 +276,13 @@ impl<'a> Life<'a> {
         Ok(())
     }
 
-    fn execute(&mut self, lane: usize, rng: &mut Prng) {
+    fn execute(&mut self, lane: usize, rng: &mut Prng) -> Verdict {
+        // A wrong order of operations shows only if the power fails before the next sync.
+        let loss = PowerLoss::Mix(rng.fork());
+        if rng.percent(FRAGILE_COPY_PERCENT) && self.process.is_fragile(lane) {
+            check_copy(self.process.machine, loss, |_| None, self.process.recorder)?;
+        }
+
         let files = &self.process.machine.disk.files;
         let fault = match (&mut self.faults, self.process.next_op(lane)) {
             // Read errors could hide the first epoch record from one start and not from the next. That is harmless,
@@ -289,6 +293,7 @@ impl<'a> Life<'a> {
         };
         let fault = fault.filter(|_| self.process.recorder.take(Decision::Fault(rng.0)));
         self.process.execute(lane, fault);
+        Ok(())
     }
 
     /// Ends the faults, and checks that the store finishes its work and leaks nothing.

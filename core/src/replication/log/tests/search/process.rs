@@ -57,6 +57,9 @@ pub struct Process<'a> {
     lanes: [Lane; LANES],
     may_stop: bool,
     has_written: bool,
+    /// Whether a file has got or lost its final name since the last directory sync.
+    has_added_name: bool,
+    has_removed_name: bool,
     read_errors: u32,
     /// The offset of the records that have been written since the last sync of a segment.
     batch_offset: Option<u64>,
@@ -83,6 +86,8 @@ impl<'a> Process<'a> {
             lanes: Default::default(),
             may_stop: false,
             has_written: false,
+            has_added_name: false,
+            has_removed_name: false,
             read_errors: 0,
             batch_offset: None,
             records_before_repair: BTreeSet::new(),
@@ -157,6 +162,11 @@ impl<'a> Process<'a> {
         self.lanes[lane].requests.front().map(|request| &request.op)
     }
 
+    /// True if the lane is about to sync changes of names whose order may matter.
+    pub fn is_fragile(&self, lane: usize) -> bool {
+        self.has_added_name && self.has_removed_name && self.next_op(lane) == Some(&DiskOp::SyncDir)
+    }
+
     /// Runs without faults until the disk is idle and `is_done`, or until the store has stopped.
     pub fn run_until(&mut self, is_done: impl Fn(&Process) -> bool) -> Verdict {
         let mut steps = 0;
@@ -225,8 +235,17 @@ impl<'a> Process<'a> {
                     machine.proven.insert(file.clone(), offset);
                 }
             }
-            DiskOp::Delete { file } => _ = machine.damaged.remove(file),
+            DiskOp::Delete { file } => {
+                machine.damaged.remove(file);
+                self.has_removed_name |= Kind::of(file) != Kind::Temporary;
+            }
+            DiskOp::SyncDir => {
+                self.has_added_name = false;
+                self.has_removed_name = false;
+            }
             DiskOp::Rename { from, to } => {
+                self.has_added_name |= Kind::of(from) == Kind::Temporary;
+                self.has_removed_name |= Kind::of(from) != Kind::Temporary;
                 machine.damaged.remove(from);
                 machine.damaged.remove(to);
                 if Kind::of(to) == Kind::Segment {
