@@ -2,8 +2,7 @@
 //! input.
 //!
 //! Every server has one flat directory. Operations on the same lane take effect and complete in the
-//! order in which they were submitted. There is no order between lanes, except that directory syncs
-//! complete in the order in which they take effect.
+//! order in which they were submitted. There is no order between lanes.
 //!
 //! | operation | guarantee after `Ok` |
 //! |---|---|

@@ -368,9 +368,6 @@ impl Lane {
                 Some(DiskDone { token, result })
             };
             while let Ok(handoff) = requests.recv() {
-                let mut both = std::iter::once(&handoff.first).chain(&handoff.second);
-                let syncs_dir = both.any(|request| request.op == DiskOp::SyncDir);
-                let _guard = syncs_dir.then(|| directory.sync_order.lock());
                 let Some(first) = execute(handoff.first) else {
                     return;
                 };
@@ -430,10 +427,6 @@ struct Directory {
     log: OnceLock<(PathBuf, File)>,
     ownership: Mutex<Ownership>,
     open: Mutex<Vec<OpenFile>>,
-    /// Held from the start of a directory sync until its completion is queued. A failed sync may drop
-    /// another lane's names, and the kernel reports the error only once, so that lane's successful
-    /// sync must not overtake the failure.
-    sync_order: Mutex<()>,
     has_failed_sync: AtomicBool,
     has_synced: AtomicBool,
     /// The files whose read errors were logged. Recovery retries such reads indefinitely.
@@ -461,7 +454,6 @@ impl Directory {
             },
             ownership: Mutex::new(ownership),
             open: Mutex::new(Vec::new()),
-            sync_order: Mutex::default(),
             has_failed_sync: AtomicBool::new(false),
             has_synced: AtomicBool::new(false),
             unreadable: Mutex::default(),
@@ -514,7 +506,7 @@ impl Directory {
             // A directory sync has nothing to write before the claim. It must not report a claim that
             // failed on a full disk, because the server would stop instead of waiting for space.
             DiskOp::Read { .. } | DiskOp::List | DiskOp::Space | DiskOp::SyncDir => false,
-            // A repair ignores a failed deletion, and could then not create the file again.
+            // Deleting temporary files may free the space that the claim needs.
             DiskOp::Delete { file } => !file.ends_with(".tmp"),
             DiskOp::Create { .. }
             | DiskOp::Write { .. }
@@ -803,40 +795,6 @@ mod tests {
         assert_eq!(of(5), DiskError::Io);
         assert_eq!(of(2), DiskError::NotFound);
         assert_eq!(of(17), DiskError::Exists);
-    }
-
-    #[test]
-    fn a_directory_sync_excludes_others_until_its_completion_is_queued() {
-        /// Runs on the lane's thread when that thread queues the completion.
-        struct Observer {
-            directory: Arc<Directory>,
-            is_locked: queue::Sender<bool>,
-        }
-        impl std::task::Wake for Observer {
-            fn wake(self: Arc<Self>) {
-                let is_locked = self.directory.sync_order.try_lock().is_err();
-                self.is_locked.send(is_locked).expect("the test waits");
-            }
-        }
-        let dir = tempfile::tempdir().expect("makes a directory");
-        let mut disk = TokioDisk::open_copy(dir.path()).expect("opens");
-        let (is_locked, observed) = queue::channel();
-        let directory = disk.directory.clone();
-        let waker = Arc::new(Observer {
-            directory,
-            is_locked,
-        })
-        .into();
-        assert!(
-            disk.poll_done(&mut Context::from_waker(&waker))
-                .is_pending()
-        );
-        disk.submit(DiskRequest {
-            token: gamekeeper_io::disk::DiskToken(0),
-            lane: DiskLane::Snapshot,
-            op: DiskOp::SyncDir,
-        });
-        assert_eq!(observed.recv(), Ok(true));
     }
 
     #[test]

@@ -262,17 +262,6 @@ impl Store {
         self.remove_orphans();
     }
 
-    /// Simulates a failed directory sync: `keeps` decides whether each pending directory change is
-    /// kept or dropped.
-    pub fn fail_sync_dir(&mut self, mut keeps: impl FnMut(u64) -> bool) {
-        for (nth, change) in (0..).zip(self.name_changes.drain(..)) {
-            if keeps(nth) {
-                change.apply(&mut self.durable_names);
-            }
-        }
-        self.remove_orphans();
-    }
-
     pub fn read(&self, name: &str, offset: u64, len: u64) -> Result<Bytes, Error> {
         let file = self.file(name)?;
         let size = file.live.len() as u64;
