@@ -313,6 +313,7 @@ impl Promises {
             self.check_loss(found, last)?;
         }
         if !found.unrepaired {
+            self.known.push(last);
             *self = Promises {
                 known: std::mem::take(&mut self.known),
                 log,

@@ -18,6 +18,7 @@ enum Feature {
     /// The newest snapshot and the log hold the same entries.
     RedundantSnapshot,
     MayLoseData,
+    Settled,
     NeedsRemount,
     OnlyVisible(Kind),
     OnlyDurable(Kind),
@@ -36,6 +37,9 @@ fn shape_of(machine: &Machine) -> Shape {
     let mut shape = Shape::new();
     if machine.promises.may_lose > MayLose::Nothing {
         shape.insert(Feature::MayLoseData);
+    }
+    if machine.is_settled {
+        shape.insert(Feature::Settled);
     }
     if machine.has_local_snapshot {
         shape.insert(Feature::RedundantSnapshot);

@@ -76,17 +76,17 @@ impl Damage {
     }
 
     /// Samples damage to a disk that is recovered only once.
-    pub fn for_copy(machine: &Machine, was_idle: bool, rng: &mut Prng) -> Option<Damage> {
-        if was_idle && rng.percent(70) {
-            return Damage::after_idle(machine, rng);
+    pub fn for_copy(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
+        if machine.is_settled && rng.percent(70) {
+            return Damage::to_settled_store(machine, rng);
         }
         let snapshot = Damage::to_newest_snapshot(machine, rng).filter(|_| rng.percent(80));
         snapshot.or_else(|| Damage::to_one_epoch_file(machine, rng))
     }
 
-    /// Samples the only damage to a store that was idle. Its high-water mark covers the whole log, and
+    /// Samples the only damage to a settled store. Its high-water mark covers the whole log, and
     /// its small records have two intact copies.
-    fn after_idle(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
+    fn to_settled_store(machine: &Machine, rng: &mut Prng) -> Option<Damage> {
         let mut damage = Damage::sample(machine, rng)?;
         damage.may_lose = match (Kind::of(&damage.file), damage.effect) {
             (Kind::Epochs, _) => MayLose::Nothing,

@@ -8,7 +8,7 @@ use super::machine::{Machine, sample_config};
 use super::process::{LANES, Phase, Process};
 use super::recorder::{Decision, Recorder};
 use super::workload::Workload;
-use crate::base::disk::DiskOp;
+use crate::base::disk::{DiskOp, DiskSpace, Volume};
 use crate::replication::log::StoreCommand;
 use crate::replication::log::testdisk::{PowerLoss, Prng};
 use crate::replication::log::tests::promises::{Verdict, Violation, require};
@@ -24,12 +24,22 @@ const IDLE_MS: u64 = 2000;
 /// small files, but not for a large snapshot.
 const RECOVERY_BYTES: u64 = 6000;
 
+const TIGHT_SPACE: DiskSpace = DiskSpace {
+    data: Volume {
+        free_bytes: 5000,
+        total_bytes: 1 << 20,
+    },
+    log: None,
+};
+
+const TIGHT_DISK_PERCENT: u64 = 15;
 const NEW_CONFIG_PERCENT: u64 = 30;
 const SMALL_DISK_PERCENT: u64 = 20;
 const RECOVERY_FAULTS_PERCENT: u64 = 30;
 const RUNNING_FAULTS_PERCENT: u64 = 60;
 const AIMED_FAULTS_PERCENT: u64 = 30;
 const FRAGILE_COPY_PERCENT: u64 = 30;
+const SLOW_LANE_CHANGE_PERCENT: u64 = 3;
 const POWER_LOSS_PERCENT: u64 = 25;
 const REMOUNT_PERCENT: u64 = 85;
 const DAMAGE_PERCENT: u64 = 25;
@@ -72,24 +82,23 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
         u64::MAX
     });
 
+    // A measurement may be pessimistic, so the store may purge although its writes succeed.
+    let is_tight = rng.percent(TIGHT_DISK_PERCENT);
+    machine.disk.space = is_tight.then_some(TIGHT_SPACE);
+
     let mut life = Life::new(Process::start(machine, recorder)?, &mut rng);
     life.run_until_crash(&mut rng.fork())?;
-    let was_idle = life.crash == Crash::WhenIdle && life.process.phase == Phase::Running;
-    // A small disk retains only one snapshot, and so does an installation.
+    // A tight disk retains only one snapshot, and so does an installation.
     if life.process.has_failed_removal && machine.was_ever_damaged
         || is_small
+        || is_tight
         || machine.promises.is_installing()
     {
         machine.redundant_after = None;
     }
-    check_copy(machine, sample_loss(&mut rng), |_| None, recorder)?;
+    check_copy(machine, sample_loss(&mut rng), None, recorder)?;
     let loss = sample_loss(&mut rng);
-    check_copy(
-        machine,
-        loss,
-        |copy| Damage::for_copy(copy, was_idle, &mut rng.fork()),
-        recorder,
-    )?;
+    check_copy(machine, loss, Some(rng.fork()), recorder)?;
 
     let loss = rng.fork();
     let percent = if machine.disk.needs_remount {
@@ -121,22 +130,28 @@ fn sample_loss(rng: &mut Prng) -> PowerLoss {
     rng.pick(&[PowerLoss::Drop, torn])
 }
 
-/// Recovers a copy of the disk in little space, after a power loss and possibly damage.
+/// Recovers a copy of the disk in little space, after a power loss and, with `damage_rng`, damage.
 fn check_copy(
     machine: &Machine,
     loss: PowerLoss,
-    damage: impl FnOnce(&Machine) -> Option<Damage>,
+    damage_rng: Option<Prng>,
     recorder: &mut Recorder,
 ) -> Verdict {
     let trace_len = recorder.trace.len();
     recorder.note(|| "--- a copy of the disk".into());
     let mut copy = machine.clone();
     copy.lose_power(loss, recorder);
-    if let Some(damage) = damage(&copy) {
+    if let Some(damage) = damage_rng.and_then(|mut rng| Damage::for_copy(&copy, &mut rng)) {
         damage.apply(&mut copy, recorder);
     }
     copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
-    Process::start(&mut copy, recorder)?.run_until(|process| process.phase != Phase::Recovering)?;
+    let mut process = Process::start(&mut copy, recorder)?;
+    process.run_until(|it| it.phase != Phase::Recovering)?;
+    // No later life sees the damage to a settled store, so check here that its repair lasts.
+    if machine.is_settled && process.phase == Phase::Unrepaired {
+        process.run_until(|it| it.phase == Phase::Running)?;
+        check_copy(&copy, PowerLoss::Drop, None, recorder)?;
+    }
     recorder.trace.truncate(trace_len);
     Ok(())
 }
@@ -206,6 +221,11 @@ impl<'a> Life<'a> {
         };
         for _ in 0..steps {
             let mut rng = rng.fork();
+            let has_reported = matches!(self.process.phase, Phase::Unrepaired | Phase::Repairing);
+            if self.process.awaits_command() || has_reported && rng.percent(5) {
+                self.process
+                    .resume(rng.pick(&[StoreCommand::RetryReads, StoreCommand::Repair]))?;
+            }
             let lane = (0..LANES).find(|lane| self.process.is_busy(*lane));
             match (self.process.phase, lane) {
                 (Phase::Running | Phase::Stopped, _) => break,
@@ -213,11 +233,12 @@ impl<'a> Life<'a> {
                     self.execute(lane, &mut rng)?;
                     self.process.complete(lane)?;
                 }
-                (Phase::Unrepaired, None) if !self.process.is_full => {
-                    self.process
-                        .resume(rng.pick(&[StoreCommand::RetryReads, StoreCommand::Repair]))?;
-                }
+                (_, None) if self.process.awaits_command() => {}
                 (_, None) => {
+                    require!(
+                        self.process.store.deadline().is_some(),
+                        "recovery does not hang"
+                    );
                     if rng.percent(30) {
                         self.faults = None;
                         self.process.machine.limit_space(u64::MAX);
@@ -230,6 +251,9 @@ impl<'a> Life<'a> {
     }
 
     fn serve(&mut self, mut rng: Prng) -> Verdict {
+        if self.process.machine.disk.space.is_some() {
+            self.process.keep_reserve()?;
+        }
         let steps_max = rng.pick(&[20, 80, 80, 300]);
         let steps = rng.below(steps_max);
         for step in 0..steps + TRIGGER_STEPS_MAX {
@@ -257,6 +281,9 @@ impl<'a> Life<'a> {
     fn step(&mut self, rng: &mut Prng) -> Verdict {
         let mut command = rng.fork();
         let is_timeout = rng.percent(if self.process.is_full { 70 } else { 20 });
+        if rng.percent(SLOW_LANE_CHANGE_PERCENT) {
+            self.slow_lane = self.slow_lane.map(|lane| (lane + 1) % LANES);
+        }
         let delayed = self.slow_lane.filter(|_| rng.percent(85));
         let first = rng.below(LANES as u64) as usize;
         let mut lanes = (first..first + LANES).map(|lane| lane % LANES);
@@ -280,7 +307,7 @@ impl<'a> Life<'a> {
         // A wrong order of operations shows only if the power fails before the next sync.
         let loss = PowerLoss::Mix(rng.fork());
         if rng.percent(FRAGILE_COPY_PERCENT) && self.process.is_fragile(lane) {
-            check_copy(self.process.machine, loss, |_| None, self.process.recorder)?;
+            check_copy(self.process.machine, loss, None, self.process.recorder)?;
         }
 
         let files = &self.process.machine.disk.files;
@@ -324,6 +351,7 @@ impl<'a> Life<'a> {
             "an idle store has no backlog"
         );
         machine.promises.expect_commit_index();
+        machine.is_settled = true;
         if !machine.was_ever_damaged {
             files::check_chain(&machine.disk)?;
         }

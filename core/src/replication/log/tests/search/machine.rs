@@ -26,6 +26,8 @@ pub struct Machine {
     /// The files that may still be damaged.
     pub damaged: BTreeSet<String>,
     pub was_ever_damaged: bool,
+    /// True if the store was idle, and there has been neither a new segment nor damage since.
+    pub is_settled: bool,
     /// True if a snapshot has been taken since the log was last replaced or repaired.
     pub has_local_snapshot: bool,
     /// The store must survive the loss of one snapshot after this zxid (row D11).
@@ -47,6 +49,7 @@ impl Machine {
             proven: BTreeMap::new(),
             damaged: BTreeSet::new(),
             was_ever_damaged: false,
+            is_settled: false,
             has_local_snapshot: false,
             redundant_after: None,
         }
@@ -55,6 +58,7 @@ impl Machine {
     pub fn record_damage(&mut self, loss: MayLose) {
         self.promises.excuse(loss);
         self.was_ever_damaged = true;
+        self.is_settled = false;
         self.redundant_after = None;
     }
 

@@ -139,15 +139,22 @@ impl<'a> Process<'a> {
         self.call(|store, out| store.keep_reserve(RESERVE_BYTES, size, out))
     }
 
-    /// Resumes an unrepaired store. It must read again, so earlier read errors excuse nothing.
+    /// Resumes an unrepaired store. If it was waiting, it must read again, so earlier read errors
+    /// excuse nothing.
     pub fn resume(&mut self, command: StoreCommand) -> Verdict {
         self.recorder.note(|| format!("  {command:?}"));
-        self.read_errors = 0;
-        if command == StoreCommand::Repair {
+        if self.awaits_command() {
+            self.read_errors = 0;
+        }
+        if command == StoreCommand::Repair && self.phase == Phase::Unrepaired {
             self.phase = Phase::Repairing;
             self.records_before_repair = files::find_records(&self.machine.disk);
         }
         self.command(command)
+    }
+
+    pub fn awaits_command(&self) -> bool {
+        self.phase == Phase::Unrepaired && self.is_disk_idle() && !self.is_full
     }
 
     pub fn is_busy(&self, lane: usize) -> bool {
@@ -249,6 +256,7 @@ impl<'a> Process<'a> {
                 machine.damaged.remove(from);
                 machine.damaged.remove(to);
                 if Kind::of(to) == Kind::Segment {
+                    machine.is_settled = false;
                     machine
                         .proven
                         .insert(to.clone(), machine.disk.bytes(to).len() as u64);
@@ -305,6 +313,10 @@ impl<'a> Process<'a> {
         match event {
             StoreEvent::Recovered(found) if found.unrepaired => {
                 require!(!self.has_written, "an unrepaired store has written nothing");
+                require!(
+                    self.phase != Phase::Repairing,
+                    "the permission to repair lasts"
+                );
                 self.phase = Phase::Unrepaired;
                 if self.read_errors > HARMLESS_READ_ERRORS {
                     // The errors excuse only this report, because the files are unchanged.

@@ -208,7 +208,11 @@ impl Workload {
 fn choose_state(process: &Process, rng: &mut Prng) -> LogState {
     let log = process.machine.promises.log();
     let first = log.partition_point(|state| state.zxid < process.machine.committed);
-    rng.pick(&log[first..])
+    if rng.percent(25) {
+        log[first]
+    } else {
+        rng.pick(&log[first..])
+    }
 }
 
 fn commit(process: &mut Process, rng: &mut Prng) -> LogState {
