@@ -14,7 +14,7 @@
 #   --limit COUNT     run only the first COUNT mutants of the shard
 #   --jobs COUNT      the number of parallel runs (default: one per core)
 #
-# A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
+# A patch with a line "# search: NAME" is run against that test of core/src/replication instead.
 # A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
 # A seed counts only if it is valid without the mutant. docs/MUTANTS.md explains the results.
 #
@@ -116,14 +116,14 @@ complain() {
 }
 
 check_patches() {
-    local name patch scenario search searches=core/src/replication/zab/every_order_test.rs
+    local name patch scenario search searches=core/src/replication
     for name in "${mutants[@]}"; do
         patch=ci/mutants/$name.patch
         git apply --check "$patch" || complain "$patch no longer applies; update it"
         scenario=$(header scenario "$patch")
         [ -z "$scenario" ] || [ -e "$scenario" ] || complain "$patch names $scenario, which does not exist"
         search=$(header search "$patch")
-        grep -q "^fn $search" $searches || complain "$patch names the test $search, which is not in $searches"
+        grep -rq "^fn $search" $searches || complain "$patch names the test $search, which is not in $searches"
     done
 }
 
@@ -164,11 +164,11 @@ build() {
 say() { printf '%-40s %-9s %-7s %s\n' "$@"; }
 results() { python3 "$here/ci/mutants/results.py" "$@"; }
 
-# MUTANT TEST: runs an exhaustive search, which must find a violation.
+# MUTANT TEST: runs a search, which must find a violation.
 run_search() {
     local name=$1 log=$root/$1.log tried
-    FULL_TESTS=1 cargo test --profile quick --locked -p gamekeeper-core --lib "every_order_test::$2" >"$log" 2>&1 || true
-    tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$log")
+    FULL_TESTS=1 cargo test --profile quick --locked -p gamekeeper-core --lib "::$2" >"$log" 2>&1 || true
+    tried=$(sed -n 's/^found after \([0-9]*\) .*/\1/p' "$log")
     [ -n "$tried" ] || { say "$name" - - "NOT FOUND (see $log)"; return 1; }
     say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$log" | tail -1)"
 }

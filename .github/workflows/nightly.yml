@@ -43,7 +43,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [sweep-0, sweep-1, sweep-2, sweep-3, scenarios, regressions, benchmark]
+        job: [sweep-0, sweep-1, sweep-2, sweep-3, scenarios, regressions, store, benchmark]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -53,7 +53,7 @@ jobs:
           name: build
           path: runs/nightly/build
       - run: rustup default 1.95
-        if: matrix.job == 'regressions' || matrix.job == 'benchmark'
+        if: matrix.job == 'regressions' || matrix.job == 'store' || matrix.job == 'benchmark'
       # The timeout leaves time for the upload within a job's limit of six hours.
       - run: chmod +x runs/nightly/build/sim && ci/nightly.sh ${{ matrix.job }}
         timeout-minutes: 330

@@ -23,6 +23,7 @@ SEEDS_PER_SWEEP = 1_000_000
 # them in one of 700,000 runs.
 STORY_SEEDS = (4, 16, 128)
 NEGATIVE_SEEDS = 8
+STORE_LIVES = 1_000_000
 LOG_LINES_SHOWN = 20
 
 
@@ -173,6 +174,7 @@ def list_jobs(plan):
         **{f"sweep-{shard}": partial(sweep_shard, shard) for shard in range(plan.shards)},
         "scenarios": check_scenarios,
         "regressions": check_regressions,
+        "store": search_store,
         "benchmark": benchmark,
     }
 
@@ -233,6 +235,17 @@ def check_regressions(job):
     if done.returncode == 1:
         job.status.problems.append("A regression scenario no longer tests its mutant; see `ci/mutants.sh --regressions`.")
     job.show(job.log.read_text(errors="replace"))
+
+
+def search_store(job):
+    test = ["cargo", "test", "--locked", "--profile", "quick", "-p", "gamekeeper-core", "--lib"]
+    # Cargo has the same exit code for a failed build and a failed test.
+    job.run(*test, "--no-run")
+    seeds = {"STORE_SEARCH_FIRST": str(job.plan.first), "STORE_SEARCH_LIVES": str(STORE_LIVES)}
+    done = job.run(*test, "the_store_keeps_its_promises", "--", "--show-output", codes=(0, 101), RUST_BACKTRACE="0", **seeds)
+    job.show("\n".join(done.stdout.splitlines()[-LOG_LINES_SHOWN:]))
+    if done.returncode:
+        job.status.problems.append(f"The store has broken a promise; the trace is in `{job.log}`.")
 
 
 def install_valgrind():

@@ -1,10 +1,10 @@
-"""Sweep new seeds, check the scenarios and the regressions, and benchmark the commit path.
+"""Sweep new seeds, check the scenarios and the regressions, search the store, and benchmark the commit path.
 
 Tests the working tree, replaces runs/nightly, and writes runs/nightly/report/report.md.
 
 A scheduler runs the jobs separately, and passes their directories in runs/nightly on:
   1. build, which takes the options
-  2. sweep-0, sweep-1 and so on, scenarios, regressions and benchmark, in any order
+  2. sweep-0, sweep-1 and so on, scenarios, regressions, store and benchmark, in any order
   3. report
 
 Exit code: 1 if the report or the build has failed, 2 for a usage error, and 0 otherwise.

@@ -20,7 +20,7 @@ INVALID = {"verdict": "invalid", "property": "P5", "records": [], "symptom": {"k
 UNKNOWN = {"verdict": "unknown", "why": "out of time"}
 VACUOUS = {"verdict": "vacuous", "why": "no commit"}
 FAKES = {
-    "bin/cargo": "exit ${BUILD:-0}",
+    "bin/cargo": '[ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "lives from $STORE_SEARCH_FIRST"; exit ${STORE:-0}',
     "bin/valgrind": "exit ${VALGRIND:-0}",
     "bench/counts.py": 'echo "counted ${1:-alone}"; [ $# = 0 ] || exit ${COMPARISON:-0}; exit ${COUNTS:-0}',
     "ci/mutants.sh": "exit ${MUTANTS:-0}",
@@ -145,11 +145,14 @@ class NightlyTest(unittest.TestCase):
         self.expect(["its mutant"], MUTANTS="1")
         self.expect([], "regressions report", MUTANTS="3")
 
+    def test_failed_search_of_the_store_fails_and_is_shown(self):
+        self.assertIn("lives from 7", self.expect(["broken a promise"], "--budget 1 --first 7", STORE="101"))
+
     def test_missing_shard_fails_even_if_an_earlier_run_has_left_its_results(self):
         self.start("--budget 1 --first 0 --shards 2 build sweep-1", outcomes={1: INVALID})
         shard = self.root / "runs/nightly/sweep-1"
         shutil.copytree(shard, self.root / "stale")
-        self.expect(["`sweep-1`"], "--budget 1 --shards 2 build sweep-0 scenarios regressions benchmark report")
+        self.expect(["`sweep-1`"], "--budget 1 --shards 2 build sweep-0 scenarios regressions store benchmark report")
         shutil.copytree(self.root / "stale", shard)
         self.expect(["`sweep-1`"], "report")
 
@@ -158,7 +161,7 @@ class NightlyTest(unittest.TestCase):
             self.expect(["invalid runs", "`sweep-0`"], outcomes={1: INVALID, 2: end})
 
     def test_missing_or_failed_build_yields_a_page(self):
-        everything = ["build", "sweep-0", "scenarios", "regressions", "benchmark", "report"]
+        everything = ["build", "sweep-0", "scenarios", "regressions", "store", "benchmark", "report"]
         self.expect(everything, "report")
         self.assertIn("exit code 101", self.expect(everything, BUILD="101"))
 
