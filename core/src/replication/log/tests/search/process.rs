@@ -57,6 +57,7 @@ pub struct Process<'a> {
     lanes: [Lane; LANES],
     may_stop: bool,
     has_written: bool,
+    has_synced_directory: bool,
     /// Whether a file has got or lost its final name since the last directory sync.
     has_added_name: bool,
     has_removed_name: bool,
@@ -86,6 +87,7 @@ impl<'a> Process<'a> {
             lanes: Default::default(),
             may_stop: false,
             has_written: false,
+            has_synced_directory: false,
             has_added_name: false,
             has_removed_name: false,
             read_errors: 0,
@@ -247,6 +249,7 @@ impl<'a> Process<'a> {
                 self.has_removed_name |= Kind::of(file) != Kind::Temporary;
             }
             DiskOp::SyncDir => {
+                self.has_synced_directory = true;
                 self.has_added_name = false;
                 self.has_removed_name = false;
             }
@@ -297,6 +300,11 @@ impl<'a> Process<'a> {
             require!(is_silent, "a failed store ignores all input", out);
         }
         for request in out.disk {
+            require!(
+                self.has_synced_directory || !relies_on_names(&request.op),
+                "a start syncs the directory before it relies on a name",
+                request.op
+            );
             self.lanes[request.lane as usize]
                 .requests
                 .push_back(request);
@@ -371,6 +379,17 @@ impl<'a> Process<'a> {
         self.phase = Phase::Running;
         Ok(())
     }
+}
+
+/// True if the operation adds or removes a segment or a snapshot, which presumes that the others stay.
+fn relies_on_names(op: &DiskOp) -> bool {
+    let (DiskOp::Delete { file } | DiskOp::Rename { to: file, .. }) = op else {
+        return false;
+    };
+    matches!(
+        Kind::of(file),
+        Kind::Segment | Kind::Snapshot | Kind::SetAside
+    )
 }
 
 /// True if the store must stop at this error (row D5). It may abandon a file instead if the disk is
