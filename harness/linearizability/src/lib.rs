@@ -20,6 +20,7 @@
 //! | `certify` | the definition: replays an order |
 //! | `distinct` | histories whose values are all different, decided by sorting |
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | the search for all other histories |
+//! | `depth_first` | a search for one order, if `search` does not decide soon |
 //! | [`models`] | registers, strings, sets, queues, locks, counters |
 //! | [`transactions`] | a separate checker for the isolation of transactions over several objects |
 //! | [`log`] | a separate checker for replicated logs, whose replicas may lag |
@@ -35,6 +36,7 @@ mod chain;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;
+mod depth_first;
 mod distinct;
 mod evidence;
 pub mod formats;
@@ -244,6 +246,7 @@ pub type OperationOf<M> = Operation<<M as Model>::Op, <M as Model>::Outcome>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budget {
     /// Number of configurations (search states) that the search may visit, summed over all objects.
+    /// The depth-first search has the same number again, so that it never costs a history its verdict.
     pub configurations: u64,
     /// Memory limit of the search, in bytes.
     pub bytes: usize,
@@ -262,6 +265,11 @@ impl Default for Budget {
 /// sorting. The first limit is for states that are plain values. The second is for collections,
 /// which are far more expensive to copy.
 const EXPLAINED_CONFIGURATIONS_MAX: [u64; 2] = [5_000_000, 10_000];
+
+/// The configurations after which the depth-first search gets its turn: a base, and a share for each
+/// operation.
+const FIRST_TURN_BASE: u64 = 20_000;
+const FIRST_TURN_PER_OPERATION: u64 = 50;
 
 /// Checks `history` against `model` within the default [`Budget`].
 pub fn check<M: Model>(model: &M, history: &[OperationOf<M>]) -> Verdict {
@@ -288,6 +296,7 @@ pub fn check_within<M: Model>(
     }
     let mut order = Linearization::default();
     let mut unknown = None;
+    let mut depth_first_budget = *budget;
     for (key, indices) in &objects {
         let left = Budget {
             configurations: budget.configurations - order.visited,
@@ -295,7 +304,8 @@ pub fn check_within<M: Model>(
         };
         let operations = indices.iter().map(|index| &history[*index as usize]);
         let operations: Vec<&OperationOf<M>> = operations.collect();
-        let (verdict, visited) = check_object(model, key, &operations, &left);
+        let (verdict, visited) =
+            check_object(model, key, &operations, &left, &mut depth_first_budget);
         order.visited = (order.visited + visited).min(budget.configurations);
         match verdict {
             Verdict::Valid(found) => {
@@ -325,6 +335,7 @@ fn check_object<M: Model>(
     key: &M::Key,
     history: &[&OperationOf<M>],
     budget: &Budget,
+    depth_first_budget: &mut Budget,
 ) -> (Verdict, u64) {
     let (verdict, visited) = match distinct::decide(model, history) {
         Decision::Linearization(operations) => {
@@ -337,7 +348,9 @@ fn check_object<M: Model>(
                 visited,
             )
         }
-        Decision::NotApplicable => search::search(model, key, history, budget),
+        Decision::NotApplicable => {
+            search_both_ways(model, key, history, budget, depth_first_budget)
+        }
         Decision::Violation(operations, reason) => {
             // The search reaches the same verdict with a better explanation, so run it with a small
             // budget.
@@ -363,6 +376,42 @@ fn check_object<M: Model>(
         && let Err((index, reason)) = certify::certify(model, key, history, &order.operations)
     {
         panic!("the order does not explain the history: operation {index} {reason}");
+    }
+    (verdict, visited)
+}
+
+/// Runs the exhaustive search briefly, then the depth-first search, and then the exhaustive search
+/// with the whole budget. Only its last run counts as visited.
+fn search_both_ways<M: Model>(
+    model: &M,
+    key: &M::Key,
+    history: &[&OperationOf<M>],
+    budget: &Budget,
+    depth_first_budget: &mut Budget,
+) -> (Verdict, u64) {
+    let turn = FIRST_TURN_BASE + FIRST_TURN_PER_OPERATION * history.len() as u64;
+    let brief = Budget {
+        configurations: budget.configurations.min(turn),
+        ..*budget
+    };
+    let (verdict, visited) = search::search(model, key, history, &brief);
+    let Verdict::Unknown(reason) = &verdict else {
+        return (verdict, visited);
+    };
+    let steps_left = depth_first_budget.configurations;
+    if let Some(operations) = depth_first::find_order(model, key, history, depth_first_budget) {
+        // Count the cheaper search, so that many such objects do not exhaust the budget.
+        let visited = visited.min(steps_left - depth_first_budget.configurations);
+        return (
+            Verdict::Valid(Linearization {
+                operations,
+                visited,
+            }),
+            visited,
+        );
+    }
+    if matches!(reason, Inconclusive::Configurations { .. }) && brief != *budget {
+        return search::search(model, key, history, budget);
     }
     (verdict, visited)
 }

@@ -540,6 +540,31 @@ fn operations_whose_intervals_share_an_endpoint_are_concurrent() {
 }
 
 #[test]
+fn one_order_is_found_among_indeterminate_operations_with_repeated_values() {
+    let budget = Budget {
+        configurations: 50_000,
+        ..Budget::default()
+    };
+    for broken in [false, true] {
+        let mut history = generate(&Settings {
+            operations: 2000,
+            cas_percent: 30,
+            ..Settings::default()
+        });
+        let updates = history.iter_mut().filter(|it| it.op != RegisterOp::Read);
+        for timed_out in updates.step_by(10) {
+            timed_out.ret = None;
+            timed_out.outcome = None;
+        }
+        if broken {
+            history.push(read(9, (i64::MAX, i64::MAX), 99));
+        }
+        let verdict = check_within(&Register::default(), &history, &budget).0;
+        assert_eq!(verdict.word(), if broken { "unknown" } else { "valid" });
+    }
+}
+
+#[test]
 fn exhausted_budget_gives_an_unknown_verdict() {
     // One element is enqueued twice, so that sorting cannot decide the history.
     let enqueue = |client: u32| QueueOp::Enqueue(Symbol(client.max(1)));
@@ -566,9 +591,11 @@ fn thousands_of_concurrent_operations_do_not_panic() {
             .collect();
         history.push(write(clients, 1, Some(2), 2));
         history.push(cas(clients, (11, 12), 1, 3, true));
+        assert_eq!(check(&Register::default(), &history).word(), "valid");
+        history.push(read(clients, (13, 14), 2));
         let verdict = check(&Register::default(), &history);
         match clients {
-            0..4096 => assert_eq!(verdict.word(), "valid", "{clients}"),
+            0..4096 => assert_eq!(verdict.word(), "invalid", "{clients}"),
             _ => {
                 let reason = Inconclusive::Concurrency { operations: 5001 };
                 assert_eq!(verdict, Verdict::Unknown(reason));
