@@ -267,10 +267,10 @@ impl Replication {
         }
     }
 
-    /// False while the high-water mark of a sole voter lags. Recovery would take damage to the last
-    /// batch for a torn write, and no other server has that batch.
-    pub fn may_stop(&self) -> bool {
-        !(self.zab().is_some_and(Zab::is_sole_voter) && self.store.is_mark_behind())
+    /// Returns true once the server may exit. A sole voter first flushes its high-water mark, because
+    /// recovery would take damage to the last batch for a torn write, and no other server has that batch.
+    pub fn prepare_stop(&mut self, now: Mono) -> bool {
+        !self.zab().is_some_and(Zab::is_sole_voter) || self.store.flush_mark(now)
     }
 
     /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].

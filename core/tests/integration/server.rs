@@ -391,7 +391,7 @@ fn a_sole_voter_stops_once_its_mark_covers_its_last_write() {
     c.stop(leader);
     c.run_until_idle();
     assert_eq!(c.halted, []);
-    c.run(LOG_MARK_MS);
+    c.run(2 * LOG_MARK_MS);
     assert_eq!(c.halted, [(leader, None)]);
 }
 

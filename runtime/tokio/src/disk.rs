@@ -277,7 +277,8 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
                     error.kind(),
                     PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
                 ) => {}
-            synced => synced?,
+            // As in `file_system::sync_dir`, the error must not look like a full disk.
+            synced => synced.map_err(io::Error::other)?,
         }
     }
     Ok(())

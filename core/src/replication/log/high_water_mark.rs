@@ -94,6 +94,8 @@ impl HighWaterMark {
 #[derive(Clone, Debug)]
 pub(super) struct HighWaterMarkWriter {
     written: HighWaterMark,
+    /// The position in the slot that does not hold `written`.
+    other_slot: LogPosition,
     /// The commit index for the next mark.
     pub committed: Zxid,
     due: Option<Mono>,
@@ -105,15 +107,20 @@ impl HighWaterMarkWriter {
     pub fn new(written: HighWaterMark) -> HighWaterMarkWriter {
         HighWaterMarkWriter {
             written,
+            other_slot: written.position,
             committed: written.committed,
             due: None,
             job: None,
         }
     }
 
-    /// The position in the last durable mark.
-    pub fn position(&self) -> LogPosition {
-        self.written.position
+    /// Returns true if both slots hold `position`, and otherwise schedules another write.
+    pub fn flush(&mut self, position: LogPosition, now: Mono) -> bool {
+        let is_flushed = self.written.position == position && self.other_slot == position;
+        if !is_flushed {
+            self.due.get_or_insert(now);
+        }
+        is_flushed
     }
 
     /// Notes that the log is durable up to `position`.
@@ -172,7 +179,10 @@ impl HighWaterMarkWriter {
     ) -> Option<Result<(), StoreError>> {
         let (_, mark) = self.job.take_if(|(id, _)| *id == job)?;
         match result {
-            Ok(_) => self.written = mark,
+            Ok(_) => {
+                self.other_slot = self.written.position;
+                self.written = mark;
+            }
             Err(failure) if failure.no_space() => {
                 // The slot may be half written, so the next attempt must use the same one.
                 self.due = Some(now.plus_ms(LOG_MARK_MS));

@@ -245,10 +245,13 @@ impl Store {
             .map_or(0, |running| running.log.memory_bytes())
     }
 
-    /// True if the high-water mark does not prove yet that the whole log is durable.
-    pub fn is_mark_behind(&self) -> bool {
-        self.running()
-            .is_some_and(|running| running.mark.position() != running.log.durable_end().0)
+    /// Brings both slots of the high-water mark to the durable end of the log. Call it after each step,
+    /// until it returns true.
+    pub fn flush_mark(&mut self, now: Mono) -> bool {
+        match &mut self.phase {
+            StorePhase::Running(running) => running.mark.flush(running.log.durable_end().0, now),
+            StorePhase::Recovering(_) | StorePhase::Failed => true,
+        }
     }
 
     /// True while the free space is below the reserve.

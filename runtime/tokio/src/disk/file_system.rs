@@ -29,9 +29,14 @@ pub(super) fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> 
         let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
         let existing = dir.ancestors().find_map(|it| fs::canonicalize(it).ok());
         let mount = existing.and_then(|dir| describe_mount(&mounts, &dir));
+        let remedy = if errno == Some(Errno::EROFS) {
+            "Mount it writable. If an I/O error has made it read-only, check the disk first"
+        } else {
+            "Use a local file system such as ext4 or XFS; see \"What the file system must support\" in \
+             docs/operating/disk.md"
+        };
         let message = format!(
-            "the file system of {}{} cannot {operation}: {error}. Use a writable local file system such as ext4 \
-             or XFS; see \"What the file system must support\" in docs/operating/disk.md",
+            "the file system of {}{} cannot {operation}: {error}. {remedy}",
             dir.display(),
             mount.map(|it| format!(" ({it})")).unwrap_or_default()
         );
@@ -69,10 +74,13 @@ pub(super) fn at(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Makes the names in a directory durable.
+/// Makes the names in a directory durable. The error never has the kind of a full disk, because no
+/// caller may retry it (row D5 of the fault model).
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     let synced = File::open(dir)?.sync_all();
-    synced.map_err(explain("sync a directory (fsync)", dir))
+    synced
+        .map_err(explain("sync a directory (fsync)", dir))
+        .map_err(io::Error::other)
 }
 
 /// The type and the mount point of the file system that holds `dir`, given a table in the format of

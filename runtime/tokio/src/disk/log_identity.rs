@@ -53,7 +53,7 @@ impl LogIds {
                 next: lines.next()?.into(),
             })
         };
-        let copies = mirrored::read(log, ID_FILE)?;
+        let copies = read(log, ID_FILE)?;
         Ok(copies.iter().filter_map(parse).collect())
     }
 
@@ -98,7 +98,7 @@ impl Expected {
                 manifest: sections.get(1).cloned(),
             })
         };
-        let copies = mirrored::read(dir, EXPECTED_FILE)?;
+        let copies = read(dir, EXPECTED_FILE)?;
         Ok(copies.iter().filter_map(parse).collect())
     }
 }
@@ -170,8 +170,8 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     } else if has_file(dir, is_state)? {
         format!(
             "the log in {shown_log} does not belong to {shown_dir}: one of them is another server's or an \
-             outdated copy (are the right disks mounted?), or {ID_FILE} or {EXPECTED_FILE} is missing, corrupt \
-             or unreadable in both copies, or was moved without its `.copy`."
+             outdated copy (are the right disks mounted?), or {ID_FILE} or {EXPECTED_FILE} is missing or \
+             corrupt in both copies, or was moved without its `.copy`."
         )
     } else {
         format!(
@@ -304,8 +304,12 @@ impl Claim {
         if self.stage == Stage::New && has_file(&self.dir, is_epoch)? {
             sync_dir(&self.dir)?;
             let fields = Expected::first_section(&self.id, Stage::Used, &self.log);
-            mirrored::write(&self.dir, EXPECTED_FILE, &[fields])?;
-            self.stage = Stage::Used;
+            match mirrored::write(&self.dir, EXPECTED_FILE, &[fields]) {
+                Ok(()) => self.stage = Stage::Used,
+                // A full disk must not stop the server. The next call retries.
+                Err(error) if mirrored::is_full(&error) => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
@@ -460,6 +464,21 @@ fn has_file(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<bool> {
     Ok(names.any(|name| is_wanted(&name) && !name.ends_with(".tmp")))
 }
 
+/// Reads the intact copies of an id file. A read error has the kind `InvalidData`, like a mismatch.
+fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
+    mirrored::read(dir, name).map_err(|error| {
+        if error.kind() == io::ErrorKind::PermissionDenied {
+            return error;
+        }
+        let message = format!(
+            "cannot read {error}. Fix the disk and try again. If the file stays unreadable and the other \
+             servers have a leader, move the directory `gamekeeper` out of dataDir and dataLogDir and start \
+             this server, so that it rejoins. {EXPORT_REMEDY}"
+        );
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -541,7 +560,7 @@ mod tests {
     fn interrupt_renewal(dir: &Path, log: &Path, new: &str, mut halves: usize) {
         for step in plan_renewal(dir, log, new, Stage::Used, None).expect("reads") {
             let content = mirrored::encode(&step.sections);
-            for copy in mirrored::write_order(step.dir, step.name).expect("reads") {
+            for copy in mirrored::write_order(step.dir, step.name) {
                 let file = fs::File::options().write(true).open(step.dir.join(copy));
                 let written = &content[..content.len() * halves.min(2) / 2];
                 file.and_then(|it| it.write_all_at(written, 0))
@@ -686,6 +705,8 @@ mod tests {
             fs::remove_file(dir.path().join(name)).expect("removes");
             fs::create_dir(dir.path().join(name)).expect("creates");
             assert_rejected(&dir, &dir, "so that it rejoins");
+            let plan = plan_renewal(dir.path(), dir.path(), "1", Stage::Used, None);
+            assert!(plan.is_err(), "the renewal would drop the unreadable id");
             let error = check_owner(dir.path(), dir.path()).expect_err("is rejected");
             assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         }

@@ -33,10 +33,20 @@ pub fn exists(dir: &Path, name: &str) -> io::Result<bool> {
 /// Returns the intact copies. They differ if a write was interrupted.
 ///
 /// # Errors
-/// If the user may not read a copy.
+/// If no copy is intact and one is unreadable, because that error may be transient.
 pub fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
-    let copies = copy_names(name).map(|copy| read_copy(&dir.join(copy)));
-    copies.into_iter().filter_map(Result::transpose).collect()
+    let mut intact = Vec::new();
+    let mut failure = None;
+    for copy in copy_names(name) {
+        match read_copy(&dir.join(copy)) {
+            Ok(sections) => intact.extend(sections),
+            Err(error) => failure = Some(error),
+        }
+    }
+    match failure {
+        Some(error) if intact.is_empty() => Err(error),
+        Some(_) | None => Ok(intact),
+    }
 }
 
 /// Makes `sections` durable in both copies. The names in `dir` must be durable.
@@ -45,7 +55,7 @@ pub fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
 /// If a copy cannot be written. One that was intact remains, with the old or the new content.
 pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
     let content = encode(sections);
-    let [first, second] = write_order(dir, name)?;
+    let [first, second] = write_order(dir, name);
     for (copy, other) in [(&first, &second), (&second, &first)] {
         match replace(dir, copy, &content) {
             Ok(()) => sync_dir(dir)?,
@@ -53,7 +63,7 @@ pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
             Err(error) if is_full(&error) && dir.join(copy).exists() => {
                 // The other copy may be intact only in the page cache. Writing the same bytes again
                 // cannot tear it.
-                if let Some(sections) = read_copy(&dir.join(other))? {
+                if let Ok(Some(sections)) = read_copy(&dir.join(other)) {
                     overwrite(&dir.join(other), &encode(&sections))?;
                 }
                 overwrite(&dir.join(copy), &content)?;
@@ -65,12 +75,12 @@ pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
 }
 
 /// Puts a damaged copy first, so that a torn write never hits the only intact one.
-pub(super) fn write_order(dir: &Path, name: &str) -> io::Result<[String; 2]> {
+pub(super) fn write_order(dir: &Path, name: &str) -> [String; 2] {
     let mut names = copy_names(name);
-    if read_copy(&dir.join(&names[1]))?.is_none() {
+    if !matches!(read_copy(&dir.join(&names[1])), Ok(Some(_))) {
         names.reverse();
     }
-    Ok(names)
+    names
 }
 
 pub(super) fn encode(sections: &[String]) -> Vec<u8> {
@@ -100,19 +110,13 @@ fn checksum_line(bytes: &[u8]) -> String {
     format!("crc {:08x}\n", crc32fast::hash(bytes))
 }
 
-/// Returns `None` if the copy is missing, corrupt or unreadable.
+/// Returns `None` if the copy is missing or corrupt.
 fn read_copy(path: &Path) -> io::Result<Option<Sections>> {
-    for _ in 0..READS_MAX {
-        match fs::read(path) {
-            Ok(bytes) => return Ok(decode(&bytes)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                return Err(at(path, &error));
-            }
-            Err(_) => {}
-        }
+    match (1..READS_MAX).fold(fs::read(path), |read, _| read.or_else(|_| fs::read(path))) {
+        Ok(bytes) => Ok(decode(&bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(at(path, &error)),
     }
-    Ok(None)
 }
 
 fn replace(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
@@ -135,7 +139,7 @@ fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
     file.sync_data()
 }
 
-fn is_full(error: &io::Error) -> bool {
+pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

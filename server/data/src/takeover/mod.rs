@@ -23,7 +23,7 @@ use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
 use gamekeeper_core::replication::zab::status::Origin;
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably, mirrored};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -281,8 +281,8 @@ pub async fn import_manually(
         let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
         write_text(&file, "").map_err(|error| at(&file, error))?;
     }
-    let file = own_dir(&cfg.data_dir).join(MANUAL_FILE);
-    write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
+    let own = own_dir(&cfg.data_dir);
+    mirrored::write(&own, MANUAL_FILE, &[fingerprint + "\n"]).map_err(|error| error.to_string())?;
     Ok(report)
 }
 
@@ -293,15 +293,20 @@ fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
     if !crate::has_data(cfg) || TokioDisk::has_incomplete_import(&own) {
         return Ok(None);
     }
-    match read_text(&own.join(MANUAL_FILE))? {
-        Some(then) if then != apache::fingerprint(cfg)? => Err(at(
+    if !mirrored::exists(&own, MANUAL_FILE).map_err(|error| at(&own, error))? {
+        return Ok(None);
+    }
+    let copies = mirrored::read(&own, MANUAL_FILE).map_err(|error| error.to_string())?;
+    let fingerprint = apache::fingerprint(cfg)?;
+    if !copies.contains(&vec![format!("{fingerprint}\n")]) {
+        return Err(at(
             &own,
             "Apache ZooKeeper's files have changed since this manual import: run `gamekeeper undo-takeover \
              ZOO.CFG` on this server. If the directory `gamekeeper` remains, move it out of dataDir and dataLogDir. \
              The next start imports the current files",
-        )),
-        found => Ok(found),
+        ));
     }
+    Ok(Some(fingerprint))
 }
 
 /// Fences a server that has no transaction log to import. It must get its data from its peers.
