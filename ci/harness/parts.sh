@@ -120,6 +120,6 @@ run_panel() {
     build_release
     # SCALE applies only to the rare bugs, because a miss of any other fails the part.
     step panel examples/known-bugs/run.py --sim "$target/release/sim-exec" \
-        --rare-budget "$(scaled 600 1)" --out "$reports/panel-kept"
+        --rare-seeds "$(scaled 200 1)" --out "$reports/panel-kept"
     publish panel '^\|'
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Search for the published bugs in panel.toml, and print the CPU time to each first finding.
+"""Search for the published bugs in panel.toml, and print the number of seeds to each first finding.
 
 Each finding is replayed, and its control runs at least as many seeds. Needs Debian 12 and
 micromamba, and root if a Debian package is missing. Exit code: 1 if a bug that is not marked as rare
@@ -9,7 +9,6 @@ is missed, a replay differs, or a control shows its bug or never passes; 2 if th
 import argparse
 import collections
 import functools
-import itertools
 import json
 import os
 import re
@@ -72,7 +71,6 @@ class Run:
     outcome: dict
     # Only failing runs have a directory.
     directory: Path
-    cpu_s: float
 
     @property
     def verdict(self):
@@ -103,22 +101,18 @@ class System:
 
     @functools.cache
     def run(self, seed):
-        before = os.times()
         outcome = json.loads(self.execute("--system", "system.toml", "--seed", str(seed), "--json"))
-        after = os.times()
-        cpu_s = after.children_user + after.children_system - before.children_user - before.children_system
-        return Run(outcome, self.directory / f"runs/seed-{seed}", cpu_s)
+        return Run(outcome, self.directory / f"runs/seed-{seed}")
 
     def replays(self, run):
         return "the fingerprint matches" in self.execute("replay", str(run.directory))
 
-    def search(self, bug, seeds, budget_s=float("inf")):
-        """Returns the runs up to the first that shows the bug or exhausts the budget."""
+    def search(self, bug, seeds):
+        """Returns the runs up to the first that shows the bug."""
         runs = []
         for run in map(self.run, seeds):
             runs.append(run)
-            budget_s -= run.cpu_s
-            if run.shows(bug) or budget_s <= 0:
+            if run.shows(bug):
                 break
         verdicts = collections.Counter(run.verdict for run in runs)
         log(f"{self.directory}: " + ", ".join(f"{verdict} {count}" for verdict, count in verdicts.most_common()))
@@ -139,20 +133,20 @@ class Panel:
         return self.systems[text]
 
     def measure(self, name, bug):
-        """Returns the cells for the CPU time, the number of seeds and the control."""
+        """Returns the cells for the number of seeds and the control."""
         system = self.load(name, bug, "affected")
-        budget_s = self.options.rare_budget if bug.get("is_rare") else self.options.budget
-        runs = system.search(bug, itertools.count(self.options.first), budget_s)
-        cpu_s, last = sum(run.cpu_s for run in runs), runs[-1]
+        count = self.options.rare_seeds if bug.get("is_rare") else self.options.seeds
+        runs = system.search(bug, range(self.options.first, self.options.first + count))
+        last = runs[-1]
         if not last.shows(bug):
             if not bug.get("is_rare"):
                 self.failures.append(f"{name} was missed")
-            return f"**missed** in {cpu_s:.0f} s", len(runs), ""
+            return f"**missed** in {len(runs)}", ""
         log(f"{name}: sim-exec report {last.directory}")
         if not system.replays(last):
             self.failures.append(f"the replay of {last.directory} differs")
         control = self.check_control(name, bug, max(len(runs), CONTROL_SEEDS_MIN)) if "control" in bug else "none"
-        return f"{cpu_s:.0f} s", len(runs), control
+        return len(runs), control
 
     def check_control(self, name, bug, count):
         first = self.options.first
@@ -174,8 +168,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     option = parser.add_argument
     option("names", nargs="*", metavar="BUG", help=f"search only for these of {', '.join(bugs)}")
-    option("--budget", type=int, default=600, metavar="SECONDS", help="limit the CPU time of each search (default: 600)")
-    option("--rare-budget", type=int, metavar="SECONDS", help="use this limit for the bugs that may be missed (default: --budget)")
+    option("--seeds", type=int, default=200, metavar="COUNT", help="limit the seeds of each search (default: %(default)s)")
+    option("--rare-seeds", type=int, metavar="COUNT", help="use this limit for the bugs that may be missed (default: --seeds)")
     option("--first", type=int, default=0, metavar="SEED", help="start at this seed (default: 0)")
     option("--out", type=Path, default="runs/known-bugs", help="keep failing runs here (default: %(default)s)")
     option("--sim", type=Path, help="use this sim-exec instead of building it")
@@ -184,17 +178,17 @@ def main():
     for name in options.names:
         if name not in bugs:
             parser.error(f"unknown bug `{name}`; expected one of {', '.join(bugs)}")
-    if options.rare_budget is None:
-        options.rare_budget = options.budget
-    if min(options.budget, options.rare_budget) < 1 or options.first < 0:
-        parser.error("--budget and --rare-budget must be positive, and --first must not be negative")
+    if options.rare_seeds is None:
+        options.rare_seeds = options.seeds
+    if min(options.seeds, options.rare_seeds) < 1 or options.first < 0:
+        parser.error("--seeds and --rare-seeds must be positive, and --first must not be negative")
     if not options.sim:
         prepare("cargo build --release --quiet --locked --bin sim-exec")
         options.sim = ROOT / "target/release/sim-exec"
 
     panel = Panel(options)
-    print_row("Bug", "Version", "Symptom", "CPU time", "Seeds", "Control")
-    print_row("---", "---", "---", "--:", "--:", "---")
+    print_row("Bug", "Version", "Symptom", "Seeds", "Control")
+    print_row("---", "---", "---", "--:", "---")
     for name in options.names or bugs:
         bug = bugs[name]
         print_row(f"[{name}]({bug['ticket']})", bug["affected"]["name"], bug["symptom"], *panel.measure(name, bug))
