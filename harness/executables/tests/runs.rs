@@ -18,6 +18,7 @@ mod costs;
 mod exits;
 mod explore;
 mod exports;
+mod failover;
 mod fault_models;
 mod identity;
 mod images;

@@ -162,6 +162,11 @@ pub trait System: Sync + Sized {
         scenario.plan.len()
     }
 
+    /// Removes the faults that [`Self::count_faults`] counts.
+    fn clear_faults(&self, scenario: &mut Scenario<Self::Settings>) {
+        scenario.plan.clear();
+    }
+
     /// The virtual time of a run's violation, if shrinking must not postpone it.
     fn violation_ns(&self, _outcome: &Outcome) -> Option<u64> {
         None

@@ -7,7 +7,7 @@ use crate::run::observation::{Observation, Recording};
 use crate::run::plan::{self, schedule, variation};
 use crate::run::platform;
 use crate::run::properties::properties;
-use crate::run::scenario::{Settings, allow_overtime, params};
+use crate::run::scenario::{MinorityOutage, Settings, allow_overtime, params};
 use crate::run::setup::Setups;
 use crate::run::simulation::Simulation;
 use crate::run::sites::Occurrence;
@@ -297,6 +297,9 @@ impl Executables {
         for (index, it) in scenario.plan.iter().enumerate() {
             check(format!("plan[{index}].fault"), it.fault.kill_mode());
         }
+        if let Some(fault) = scenario.settings.minority_outage.fault(Target::Leader) {
+            check("minority_outage".into(), fault.kill_mode());
+        }
         for (index, it) in scenario.settings.site_faults.iter().enumerate() {
             check(format!("site_faults[{index}]"), it.fault.kill_mode());
         }
@@ -340,6 +343,8 @@ impl System for Executables {
     type Settings = Settings;
     type Inspection = Inspection;
 
+    const ADDED_KEYS: &[&str] = &["minority_outage"];
+
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.spec.settings.iter().map(|(name, values)| {
             let index = fork(seed, &format!("setting {name}")).below(values.len() as u64);
@@ -349,6 +354,7 @@ impl System for Executables {
             values: values.collect(),
             site_faults: Vec::new(),
             overtime_ms: 0,
+            minority_outage: MinorityOutage::None,
             start_time: self.start_time(),
             schedule: None,
             disk_model: self.spec.disk_model,
@@ -386,6 +392,10 @@ impl System for Executables {
         } else {
             scenario.intensity_permille > 0 && !has_site_faults
         };
+        if has_plan && !is_set("plan") && !is_set("minority_outage") {
+            scenario.settings.minority_outage =
+                plan::sample_minority_outage(scenario.seed, &self.spec);
+        }
         // An initial offset ends with a jump of the clock, which is a fault.
         let may_jump = has_plan && self.spec.generates(FaultKind::WallJump);
         if !may_jump && !is_set("clock.wall_offset_ms_max") {
@@ -426,6 +436,12 @@ impl System for Executables {
                 "schedule",
                 "set it if and only if the system file has a [test]",
             ),
+        }
+        if scenario.settings.minority_outage.is_planned() && self.spec.voters.is_empty() {
+            problems.add(
+                "minority_outage",
+                "the system has no `voters`; list them, or remove this key",
+            );
         }
         self.check_exemptions(&scenario.plan, problems);
         self.check_site_faults(scenario, problems);
@@ -474,6 +490,7 @@ impl System for Executables {
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Self>) {
+        shrinker.try_with(|it| it.settings.minority_outage = MinorityOutage::None);
         for index in (0..shrinker.best().settings.site_faults.len()).rev() {
             if !shrinker.try_with(|it| _ = it.settings.site_faults.remove(index)) {
                 shrinker.try_with(|it| it.settings.site_faults[index].all_servers = false);
@@ -508,7 +525,15 @@ impl System for Executables {
     }
 
     fn count_faults(&self, scenario: &Scenario<Settings>) -> usize {
-        scenario.plan.len() + scenario.settings.site_faults.len()
+        scenario.plan.len()
+            + scenario.settings.site_faults.len()
+            + usize::from(scenario.settings.minority_outage.is_planned())
+    }
+
+    fn clear_faults(&self, scenario: &mut Scenario<Settings>) {
+        scenario.plan.clear();
+        scenario.settings.site_faults.clear();
+        scenario.settings.minority_outage = MinorityOutage::None;
     }
 
     fn name(&self) -> String {

@@ -14,6 +14,7 @@ use gamekeeper_reports::timeline::{Actor, seconds};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 const CONFIGURATIONS_MAX: u64 = 20_000_000;
 /// Longer texts are shortened in verdicts and timelines.
@@ -55,6 +56,15 @@ impl Event {
         self.refused == Some(true)
     }
 
+    /// True for an `ok`, and for a refusal whether or not the checker accepts it.
+    fn claims_answer(&self) -> bool {
+        self.r#type == Type::Ok || self.is_refused()
+    }
+
+    fn time_ns(&self) -> u64 {
+        self.time.as_u64().unwrap_or_default()
+    }
+
     fn record(&self) -> ClientRecord {
         let mut record = self.unabridged_record();
         record.text = shortened(&record.text);
@@ -93,7 +103,7 @@ impl Event {
         let refused = if self.is_refused() { " (refused)" } else { "" };
         ClientRecord {
             process: self.process.as_u64().unwrap_or_default() as u32,
-            time: self.time.as_u64().unwrap_or_default(),
+            time: self.time_ns(),
             owner: (self.host.as_str())
                 .and_then(|host| host.strip_prefix('c')?.parse().ok())
                 .map(Actor::Machine),
@@ -394,6 +404,8 @@ impl History {
                     host: host.into(),
                     start,
                     kind: kind_of(&event.f, &event.value),
+                    addressed: BTreeSet::new(),
+                    responder: None,
                 };
                 return self.answers.invoke(process, call);
             }
@@ -446,6 +458,37 @@ impl History {
 
     pub fn answers(&self) -> &Answers {
         &self.answers
+    }
+
+    pub fn answers_mut(&mut self) -> &mut Answers {
+        &mut self.answers
+    }
+
+    /// When each `ok` and each refusal was printed, in order.
+    pub fn answer_times_ns(&self) -> impl Iterator<Item = u64> {
+        self.events
+            .iter()
+            .filter(|it| it.claims_answer())
+            .map(Event::time_ns)
+    }
+
+    /// True if an operation has failed in a period, or was in flight at its middle.
+    pub fn has_unanswered(&self, period_ns: Range<u64>) -> bool {
+        let middle_ns = period_ns.start.midpoint(period_ns.end);
+        let earlier = self
+            .events
+            .iter()
+            .take_while(|it| it.time_ns() <= middle_ns);
+        let invoked = earlier
+            .clone()
+            .filter(|it| it.r#type == Type::Invoke)
+            .count();
+        let completed = earlier.count() - invoked;
+        let mut within = self
+            .events
+            .iter()
+            .filter(|it| period_ns.contains(&it.time_ns()));
+        invoked > completed || within.any(|it| it.r#type != Type::Invoke && !it.claims_answer())
     }
 
     pub fn activity(&self, host: &str) -> Option<&Activity> {

@@ -12,6 +12,7 @@ pub const SETUP_FAILED: &str = "setup failed";
 pub const LOG: &str = "log";
 pub const TIMEOUT: &str = "timeout";
 pub const RECOVERY: &str = "recovery";
+pub const FAILOVER: &str = "failover";
 pub const SERVER_UNHEALTHY: &str = "server unhealthy";
 pub const TEST_FAILED: &str = "test failed";
 pub const DEADLOCK: &str = "deadlock";
@@ -52,6 +53,7 @@ pub fn properties(spec: &SystemSpec) -> Vec<String> {
         (ENDLESS_COMPUTATION, true),
         (history_property(spec), true),
         (RECOVERY, spec.phases.recovery_limit_ms > 0),
+        (FAILOVER, !spec.voters.is_empty()),
         (
             SERVER_UNHEALTHY,
             spec.phases.recovery_limit_ms > 0 && spec.has_health_commands(),

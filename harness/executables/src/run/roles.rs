@@ -43,6 +43,11 @@ impl Roles {
         self.set(&members[index], Some(term), faults);
     }
 
+    /// True if the server has announced the latest term.
+    pub fn is_leader(&self, server: &Member) -> bool {
+        self.leader.is_some_and(|it| it.index == server.index)
+    }
+
     /// Records that a server does not lead.
     pub fn reset(&mut self, server: &Member, faults: &mut Faults) {
         self.set(server, None, faults);

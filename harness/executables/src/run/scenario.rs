@@ -7,7 +7,7 @@ use crate::spec::system::SystemSpec;
 use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::schedule::Schedule;
 use gamekeeper_runner::SystemParams;
-use gamekeeper_runner::plan::CrashPoint;
+use gamekeeper_runner::plan::{CrashPoint, Direction, Fault, KillMode, Target};
 use gamekeeper_runner::scenario::{MS_MAX, Scenario};
 use gamekeeper_world::random::fork;
 use serde::{Deserialize, Serialize};
@@ -44,9 +44,46 @@ pub struct Settings {
     /// For how long after the fault phase these faults may last, because each waits for a recovery.
     #[serde(default)]
     pub overtime_ms: u32,
+    /// A last fault, which follows the recovery and lasts until a majority of the voters has answered.
+    pub minority_outage: MinorityOutage,
     /// Set if the system file has a `[test]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
+}
+
+/// How a minority of the voters becomes unavailable.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display, strum::VariantArray,
+)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum MinorityOutage {
+    None,
+    Crash,
+    PowerCut,
+    Pause,
+    Isolate,
+}
+
+impl MinorityOutage {
+    pub fn is_planned(self) -> bool {
+        self != MinorityOutage::None
+    }
+
+    /// The fault for one server of the minority.
+    pub fn fault(self, target: Target) -> Option<Fault> {
+        let kill = |mode| Fault::Kill { target, mode };
+        Some(match self {
+            MinorityOutage::None => return None,
+            MinorityOutage::Crash => kill(KillMode::Crash),
+            MinorityOutage::PowerCut => kill(KillMode::PowerLoss),
+            MinorityOutage::Pause => Fault::Pause { target },
+            MinorityOutage::Isolate => Fault::Isolate {
+                target,
+                direction: Direction::Both,
+            },
+        })
+    }
 }
 
 impl Settings {
@@ -74,6 +111,10 @@ impl fmt::Display for Settings {
         for fault in &self.site_faults {
             writeln!(f, "site fault {fault}")?;
         }
+        if self.minority_outage.is_planned() {
+            let manner = self.minority_outage;
+            writeln!(f, "outage     of a minority, after the recovery: {manner}")?;
+        }
         writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
         for assignment in self.assignments() {
             writeln!(f, "setting    {assignment}")?;
@@ -89,7 +130,14 @@ pub fn allow_overtime(scenario: &mut Scenario<Settings>) {
     scenario.settings.overtime_ms = 2 * (RESTART_MS + recovery_ms) as u32;
 }
 
-/// The time from the start of the warm-up after which there is no fault.
+/// True if the plan has time for an outage to which the promise of `voters` applies.
+pub fn may_plan_long_outage(scenario: &Scenario<Settings>, spec: &SystemSpec) -> bool {
+    !spec.voters.is_empty()
+        && !scenario.plan.is_empty()
+        && scenario.phases.faults_ms >= spec.phases.recovery_limit_ms
+}
+
+/// The time from the start of the warm-up after which there is no fault but a [`MinorityOutage`].
 pub fn faults_end_ms(scenario: &Scenario<Settings>) -> u64 {
     scenario.phases.warmup_ms + scenario.phases.faults_ms + u64::from(scenario.settings.overtime_ms)
 }

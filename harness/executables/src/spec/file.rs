@@ -24,7 +24,7 @@ use regex_lite::Regex;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
@@ -88,6 +88,7 @@ fn resolve(source: Source, path: &Path, images: Images) -> Result<SystemSpec, St
         ("[setup]", Role::Setup, Vec::from_iter(file.setup.take())),
     ];
     let levels = count_levels(file.root.as_deref(), &text)?;
+    let voters = file.voters.take();
     let mut system = file.without_machines(source, path, images);
     system.inputs.record(&system.path);
     if let Some(test) = test {
@@ -110,6 +111,7 @@ fn resolve(source: Source, path: &Path, images: Images) -> Result<SystemSpec, St
         }
     }
     system.set_machines(machines)?;
+    system.set_voters(voters.as_deref())?;
     system.validate()?;
     Ok(system)
 }
@@ -184,6 +186,7 @@ pub(super) struct SystemFile {
     themes: Vec<Theme>,
     #[serde(default)]
     timeouts_ms: Vec<u64>,
+    pub(super) voters: Option<Vec<String>>,
     #[serde(default)]
     phases: Phases,
     #[serde(default, deserialize_with = "cpu_profile")]
@@ -235,6 +238,7 @@ impl SystemFile {
             extra_faults: self.extra_faults,
             themes: self.themes,
             timeouts_ms: self.timeouts_ms,
+            voters: BTreeSet::new(),
             phases: self.phases,
             cpu: self.cpu,
             start_time: self.start_time,

@@ -13,4 +13,5 @@ pub mod start_time;
 pub mod stops;
 pub mod system;
 pub mod templates;
+pub mod voters;
 pub mod wiring;

@@ -8,6 +8,7 @@ use crate::spec::faults::{
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
 use crate::spec::start_time::StartTime;
+use crate::spec::voters;
 use gamekeeper_linearizability::formats::ModelName;
 use gamekeeper_linearizability::transactions::Isolation;
 use gamekeeper_linux::disk::DiskModel;
@@ -22,7 +23,7 @@ use regex_lite::Regex;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -79,6 +80,8 @@ pub struct SystemSpec {
     pub themes: Vec<Theme>,
     /// The timeouts and leases of the system, which some faults must outlast.
     pub timeouts_ms: Vec<u64>,
+    /// The ids of the servers of which any majority must serve. Empty without that promise.
+    pub voters: BTreeSet<u16>,
     pub phases: Phases,
     /// The processor that programs see.
     pub cpu: Cpu,
@@ -214,6 +217,21 @@ impl SystemSpec {
             names.insert(actor, name.into());
         }
         self.names = names;
+        Ok(())
+    }
+
+    /// Resolves the key `voters`, once the machines are set.
+    pub(super) fn set_voters(&mut self, names: Option<&[String]>) -> Result<(), String> {
+        let Some(names) = names else {
+            return Ok(());
+        };
+        if self.phases.recovery_limit_ms == 0 {
+            return Err(
+                "`voters` has no effect with `recovery_limit_ms = 0`; remove one of them".into(),
+            );
+        }
+        self.voters =
+            voters::resolve(names, &self.machines).map_err(|it| format!("`voters`: {it}"))?;
         Ok(())
     }
 

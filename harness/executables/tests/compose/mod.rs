@@ -698,3 +698,19 @@ fn start_period_extends_the_limit_for_operations() {
     project.define(json!({"services": {"db": service(&script, json!({"healthcheck": health}))}}));
     project.expect(RUN, 1, "plus 30000 ms (`start_period`) of the last fault");
 }
+
+#[test]
+fn voters_are_the_replicas_of_a_service() {
+    let Some(project) = Project::new("compose-voters") else {
+        return;
+    };
+    project.define(json!({
+        "x-sim": {"voters": ["db"]},
+        "services": {"db": service(IDLE, json!({"deploy": {"replicas": 3}}))},
+    }));
+    project
+        .0
+        .write("outage.toml", "plan = []\nminority_outage = 'pause'");
+    let args = "--system compose.yaml --seed 1 --scenario outage.toml";
+    project.expect(args, 0, "the failover check was skipped");
+}

@@ -23,7 +23,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -362,11 +362,25 @@ impl Machine {
         if let Some(peer) = self.neighbour(ip) {
             self.activity.borrow_mut().has_addressed_neighbour = true;
             self.diagnostics.borrow_mut().connections.peers.insert(ip);
+            self.note_traffic(Direction::Sent, ip.into());
             peer.diagnostics
                 .borrow_mut()
                 .connections
                 .peers
                 .insert(self.ip);
+        }
+    }
+
+    /// Records traffic to or from an address, if that belongs to another machine.
+    fn note_traffic(&self, direction: Direction, remote: IpAddr) {
+        if let IpAddr::V4(ip) = remote.to_canonical()
+            && let Some(peer) = self.neighbour(ip).filter(|it| it.ip != self.ip)
+        {
+            let connections = &mut self.diagnostics.borrow_mut().connections;
+            match direction {
+                Direction::Sent => _ = connections.addressed_ns.insert(peer.ip, self.true_ns()),
+                Direction::Received => connections.last_sender = Some(peer.ip),
+            }
         }
     }
 
@@ -478,6 +492,11 @@ impl Machine {
         [from, to]: [SocketAddr; 2],
         data: &[u8],
     ) {
+        let remote = match direction {
+            Direction::Sent => to,
+            Direction::Received => from,
+        };
+        self.note_traffic(direction, remote.ip());
         let message = Message {
             direction,
             from,

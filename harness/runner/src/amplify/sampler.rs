@@ -103,7 +103,7 @@ impl<'a, S: System> Sampler<'a, S> {
     pub fn run_control(&mut self, original: &Scenario<S::Settings>) {
         let mut control = original.clone();
         self.system.generalize(&mut control);
-        control.plan.clear();
+        self.system.clear_faults(&mut control);
         control.end_faults_at(1);
         // The original seed might have the bug even without faults.
         let sample = self.sample_one(

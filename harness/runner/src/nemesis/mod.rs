@@ -295,6 +295,11 @@ impl Nemesis {
         std::mem::take(&mut self.injected)
     }
 
+    /// The faults that [`Self::take_injected`] would return.
+    pub fn injected(&self) -> &[Injected] {
+        &self.injected
+    }
+
     fn up(&self) -> Vec<u16> {
         let up = self.tracked.iter().filter(|(_, p)| !p.down);
         up.map(|(server, _)| *server).collect()

@@ -86,7 +86,7 @@ pub struct Injector {
     /// The corruptions that wait for their servers to stop.
     corruptions: BTreeMap<u16, FileCorruption>,
     /// The servers whose disks have been replaced.
-    replaced: BTreeSet<u16>,
+    pub replaced: BTreeSet<u16>,
     /// How many servers may have lost data after a `corrupt-files`.
     minority: usize,
     recorder: Option<Arc<Recorder>>,

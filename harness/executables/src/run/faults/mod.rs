@@ -2,9 +2,11 @@
 
 mod disruptions;
 mod injector;
+mod outages;
 
 pub use disruptions::{Disruption, Disruptions};
 pub use injector::{ActionRequest, Triggers};
+pub use outages::Outage;
 
 use crate::run::recorder::Recorder;
 use crate::run::scenario::{Settings, params};
@@ -16,6 +18,8 @@ use gamekeeper_runner::plan::{FaultKind, PlannedFault};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_world::{HostId, World};
 use injector::Injector;
+use outages::Impact;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -25,6 +29,11 @@ pub struct Faults {
     nemesis: Nemesis,
     injector: Injector,
     are_in_effect: bool,
+    /// The ids of all servers.
+    servers: BTreeSet<u16>,
+    /// When each operator action has ended.
+    action_ends_ns: Vec<u64>,
+    aimed_kills: Vec<Impact>,
 }
 
 impl Faults {
@@ -75,6 +84,9 @@ impl Faults {
             ),
             world,
             are_in_effect: false,
+            servers: (1..=scenario.cluster.voters).collect(),
+            action_ends_ns: Vec::new(),
+            aimed_kills: Vec::new(),
         }
     }
 
@@ -94,6 +106,19 @@ impl Faults {
 
     pub fn disruptions(&self) -> &Disruptions {
         &self.injector.disruptions
+    }
+
+    /// The outages of a minority of `voters` that the plan has caused so far.
+    pub fn outages(&self, voters: &BTreeSet<u16>) -> Vec<Outage> {
+        let mut action_ends_ns = self.action_ends_ns.iter().copied();
+        let injected = self.nemesis.injected().iter();
+        let planned = injected.filter_map(|it| Impact::new(it, &self.servers, &mut action_ends_ns));
+        let impacts = planned.chain(self.aimed_kills.iter().cloned());
+        outages::find(&Vec::from_iter(impacts), voters)
+    }
+
+    pub fn has_replaced_disk(&self, server: u16) -> bool {
+        self.injector.replaced.contains(&server)
     }
 
     pub fn counts(&self) -> FaultCounts {
@@ -116,6 +141,7 @@ impl Faults {
         let now_ns = self.world.now_ns();
         self.nemesis.step(now_ns, &mut self.injector);
         while let Some((server, kind)) = self.injector.take_aimed_cut() {
+            self.aimed_kills.push(Impact::of_aimed_kill(server, now_ns));
             self.nemesis
                 .cut_power(now_ns, server, kind, &mut self.injector);
         }
@@ -194,6 +220,8 @@ impl Faults {
 
     /// Kills a server that has reached its crash point.
     pub fn observe_crash_point(&mut self, server: u16) {
+        self.aimed_kills
+            .push(Impact::of_aimed_kill(server, self.world.now_ns()));
         self.nemesis
             .observe_crash_point(self.world.now_ns(), server, &mut self.injector);
     }
@@ -205,5 +233,6 @@ impl Faults {
 
     pub fn end_action(&mut self) {
         self.injector.action = None;
+        self.action_ends_ns.push(self.world.now_ns());
     }
 }

@@ -3,8 +3,8 @@
 
 use crate::run::output::{Defect, Ending};
 use crate::run::properties::{
-    ACTION_FAILED, CANNOT_START, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED, TEST_COMMAND_FAILED,
-    TIMEOUT, failed_property,
+    ACTION_FAILED, CANNOT_START, FAILOVER, RECOVERY, SERVER_UNHEALTHY, SETUP_FAILED,
+    TEST_COMMAND_FAILED, TIMEOUT, failed_property,
 };
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
@@ -84,12 +84,13 @@ impl<'a> KnownFailures<'a> {
             self.first.get_or_insert(verdict);
             return Ok(());
         }
-        let commands = [
+        let dependents = [
+            FAILOVER,
             failed_property(Role::Client),
             failed_property(Role::Check),
             TEST_COMMAND_FAILED,
         ];
-        let needs_system = violates(&verdict, &OUTAGES) || violates(&verdict, &commands);
+        let needs_system = violates(&verdict, &OUTAGES) || violates(&verdict, &dependents);
         if self.has_outage && needs_system {
             Ok(())
         } else {

@@ -7,15 +7,16 @@ mod known;
 
 pub use causes::Circumstances;
 
+use crate::run::answers::Traffic;
 use crate::run::assertions::{Assertion, Assertions};
 use crate::run::faults::Faults;
 use crate::run::history::{History, OperationLine};
 use crate::run::job::{Exit, ProcessEvidence};
 use crate::run::output::{Ending, Text, Transcript, certificate, sanitizer};
 use crate::run::properties::{
-    ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, NOT_SIMULATED, OUT_OF_MEMORY, RECOVERY,
-    SERVER_CRASHED, SERVER_UNHEALTHY, SETUP_FAILED, TEST_FAILED, TIMEOUT, failed_property,
-    history_property, properties, selected,
+    ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, FAILOVER, NOT_SIMULATED, OUT_OF_MEMORY,
+    RECOVERY, SERVER_CRASHED, SERVER_UNHEALTHY, SETUP_FAILED, TEST_FAILED, TIMEOUT,
+    failed_property, history_property, properties, selected,
 };
 use crate::run::supervisor::{Member, Reaction};
 use crate::spec::action::OperatorAction;
@@ -62,6 +63,8 @@ pub struct Judge<'a> {
     setup_ns: u64,
     /// Whether the recovery check has seen an operation succeed after the faults.
     has_recovered: bool,
+    /// Whether a majority has answered during the outage of a minority.
+    has_failed_over: bool,
     /// Whether a health command has run after the faults.
     has_checked_health: bool,
 }
@@ -80,6 +83,7 @@ impl<'a> Judge<'a> {
             notes: BTreeSet::from_iter(spec.notes.iter().cloned()),
             setup_ns: 0,
             has_recovered: false,
+            has_failed_over: false,
             has_checked_health: false,
         }
     }
@@ -95,8 +99,33 @@ impl<'a> Judge<'a> {
     /// Adds the operations of one write to the history. Fails if they are malformed.
     pub fn record_operations(&mut self, member: &Member, lines: Vec<OperationLine>) -> Checked {
         let machine = &member.machine;
+        let traffic = self.recent_traffic(member);
+        self.history.answers_mut().attribute(&machine.name, traffic);
         self.history
             .record(&machine.name, machine.starts(), member.now_ns(), lines)
+    }
+
+    /// The traffic of a machine since its last line in the history. A server serves its own operations.
+    fn recent_traffic(&self, member: &Member) -> Traffic {
+        let machine = &member.machine;
+        if member.is_server() {
+            return Traffic {
+                addressed: vec![machine.ip],
+                last_sender: Some(machine.ip),
+            };
+        }
+        let since_ns = self
+            .history
+            .activity(&machine.name)
+            .map_or(0, |it| it.printed_ns);
+        let connections = &machine.diagnostics().connections;
+        let addressed = connections.addressed_ns.iter();
+        Traffic {
+            addressed: addressed
+                .filter_map(|(ip, at_ns)| (*at_ns >= since_ns).then_some(*ip))
+                .collect(),
+            last_sender: connections.last_sender,
+        }
     }
 
     /// Counts an assertion. Fails if it is malformed or does not hold.
@@ -190,6 +219,15 @@ impl<'a> Judge<'a> {
 
     pub fn record_recovery(&mut self, has_recovered: bool) {
         self.has_recovered = has_recovered;
+    }
+
+    pub fn record_failover(&mut self) {
+        self.has_failed_over = true;
+    }
+
+    /// Tells the user why the outage of a minority was not judged.
+    pub fn skip_failover(&mut self, why: &str) {
+        self.note(format!("the failover check was skipped, because {why}"));
     }
 
     pub fn record_health_check(&mut self, has_checked: bool) {
@@ -602,6 +640,7 @@ impl<'a> Judge<'a> {
         let mut unchecked = selected([
             (history_property(self.spec), self.history.is_empty()),
             (RECOVERY, !self.has_recovered),
+            (FAILOVER, !self.has_failed_over),
             (SERVER_UNHEALTHY, !self.has_checked_health),
             (TIMEOUT, lacks_check || is_unfinished(|it| it.spec.wait)),
             (failed_property(Role::Check), lacks_check),
@@ -640,7 +679,9 @@ pub fn check_history(verdict: &mut Verdict, history: &History, spec: &SystemSpec
 /// the outage or the unsupported call that follows it.
 fn yields_to_history(verdict: &Verdict) -> bool {
     match verdict {
-        Verdict::Invalid { property, .. } => property == RECOVERY || property == SERVER_UNHEALTHY,
+        Verdict::Invalid { property, .. } => {
+            [RECOVERY, FAILOVER, SERVER_UNHEALTHY].contains(&property.as_str())
+        }
         Verdict::Unknown { why } => why.starts_with(NOT_SIMULATED),
         Verdict::Valid | Verdict::Vacuous { .. } => false,
     }

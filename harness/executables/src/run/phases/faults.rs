@@ -1,5 +1,6 @@
 //! Runs the phases with faults, and interrupts them for a scenario's `site_faults`.
 
+use super::failover::{self, PlannedOutages};
 use super::recovery::Recovery;
 use super::startup::Startup;
 use crate::run::conductor::Conductor;
@@ -106,8 +107,16 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
         self.conductor
             .faults
             .set_in_effect(!self.conductor.scenario.plan.is_empty());
-        self.run_until(faults_ns + phases.faults_ms * NS_PER_MS)
-            .await?;
+        let end_ns = faults_ns + phases.faults_ms * NS_PER_MS;
+        let mut outages = PlannedOutages::new(self.conductor);
+        loop {
+            let next_ns = outages.advance(self.conductor)?;
+            if self.conductor.now_ns() >= end_ns {
+                break;
+            }
+            self.run_until(next_ns.min(end_ns)).await?;
+        }
+        failover::note_unserved(self.conductor);
         // The end of the faults kills a server that is still stopping, which is a crash.
         if self.conductor.spec.skip_faults.has_mode(KillMode::Crash) {
             let is_stopping = |it: &Member| it.machine.is_terminating();

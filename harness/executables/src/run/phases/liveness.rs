@@ -1,11 +1,16 @@
 //! The recovery check: each kind of operation that is invoked or pending after the faults needs an
 //! answer. Without one, the run is `invalid` if the workload has kept trying, and `unknown` if not.
+//!
+//! The same rule applies from the beginning of a minority's outage. Then only the requests to the
+//! majority count, and only its answers.
 
-use crate::run::answers::{Attempt, Invocation, Response};
+use super::sides::Sides;
+use crate::run::answers::{Attempt, Invocation, Response, Scope};
 use crate::run::conductor::Conductor;
+use crate::run::faults::Outage;
 use crate::run::judge::Checked;
 use crate::run::judge::evidence::with_stacks;
-use crate::run::properties::RECOVERY;
+use crate::run::properties::{FAILOVER, RECOVERY};
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
@@ -14,13 +19,15 @@ use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
 /// Fewer operations of a kind may all have failed by chance.
 const ATTEMPTS_MIN: usize = 3;
 /// How often the history is examined while an answer is missing.
-const POLL_NS: u64 = NS_PER_S;
+pub(super) const POLL_NS: u64 = NS_PER_S;
 /// The number of refusals of a kind that one examination judges, because each needs a search.
 const REFUSALS_MAX: usize = 32;
 
-/// The recovery check for one end of the faults.
+/// The recovery check for one end of the faults, or for one outage of a minority.
 pub(super) struct Liveness {
-    healed_ns: u64,
+    scope: Scope,
+    /// Set for an outage.
+    sides: Option<Sides>,
     limit: Limit,
 }
 
@@ -54,9 +61,19 @@ impl Unanswered<'_> {
 impl Liveness {
     pub(super) fn new(conductor: &Conductor, healed_ns: u64) -> Liveness {
         Liveness {
-            healed_ns,
+            scope: Scope::since(healed_ns),
+            sides: None,
             limit: Limit::new(conductor, conductor.supervisor.servers()),
         }
+    }
+
+    /// Creates the check for an outage that is in effect.
+    pub(super) fn during(conductor: &Conductor, outage: &Outage) -> Liveness {
+        let sides = Sides::new(conductor, outage);
+        let mut liveness = Liveness::new(conductor, outage.during_ns.start);
+        liveness.scope.excluded.clone_from(&sides.minority);
+        liveness.sides = Some(sides);
+        liveness
     }
 
     /// Runs until the workload has its answers or has ended, for at most the limit.
@@ -71,26 +88,89 @@ impl Liveness {
             .recovery_limit_ms
             .min(conductor.scenario.phases.recovery_ms);
         conductor
-            .run_until(self.healed_ns + least_ms * NS_PER_MS, |_| false)
+            .run_until(self.scope.since_ns + least_ms * NS_PER_MS, |_| false)
             .await?;
         let end_ns = |it: &Conductor| {
             let is_waiting = self.stalled(it).is_some()
                 || self.deadline_ns(it).is_some()
                 || self.expects_retry(it);
-            is_waiting.then_some(self.healed_ns + self.limit.ns)
+            is_waiting.then_some(self.scope.since_ns + self.limit.ns)
         };
         self.wait(conductor, end_ns).await?;
-        let recent_ns = self.healed_ns + self.limit.ns / 2;
-        let failures = match self.stalled(conductor) {
-            Some((at_ns, member)) if at_ns >= recent_ns => {
-                vec![self.total_outage(conductor, member)]
-            }
-            _ => self.partial_outages(conductor),
-        };
+        let failures = self.failures(conductor);
         conductor
             .judge
             .record_recovery(self.count_answered(conductor) > 0);
         conductor.judge.known.tolerate_all(failures)
+    }
+
+    /// Runs until the majority has answered each kind that the workload uses, for at most the limit.
+    pub(super) async fn await_failover(&self, conductor: &mut Conductor<'_>) -> Checked {
+        let end_ns = |it: &Conductor| {
+            let is_waiting = self.expects_operation(it) || self.deadline_ns(it).is_some();
+            is_waiting.then_some(self.scope.since_ns + self.limit.ns)
+        };
+        self.wait(conductor, end_ns).await?;
+        self.judge_failover(conductor)
+    }
+
+    /// Judges an outage that has lasted for the limit, or in which no further answer is expected.
+    pub(super) fn judge_failover(&self, conductor: &mut Conductor) -> Checked {
+        self.judge_refusals(conductor);
+        let failures = self.failures(conductor);
+        if !failures.is_empty() {
+            return conductor.judge.known.tolerate_all(failures);
+        }
+        let has_answer = self.count_answered(conductor) > 0;
+        let unanswered = self.unanswered(conductor);
+        let overdue = unanswered.iter().find(|kind| {
+            kind.attempts
+                .iter()
+                .any(|it| can_retry(conductor, it) && !self.is_recent(conductor, it.call.at_ns))
+        });
+        if let Some(why) = reason_to_skip(conductor) {
+            conductor.judge.skip_failover(why);
+        } else if let Some(name) = overdue.map(|it| it.name) {
+            let why = format!(
+                "the majority answered no {name} during the outage of a minority, but the workload did not keep asking it; give each {name} a timeout, and retry it on another server"
+            );
+            conductor.judge.history_mut().doubt = Some(why);
+        } else if has_answer && unanswered.is_empty() {
+            conductor.judge.record_failover();
+        } else {
+            conductor.judge.skip_failover(
+                "no workload kept asking the majority; let a client without `wait` print operations on all servers until it is stopped",
+            );
+        }
+        Ok(())
+    }
+
+    /// True if a running workload has no answer yet, or none to a kind that it has used repeatedly.
+    fn expects_operation(&self, conductor: &Conductor) -> bool {
+        let least = if self.count_answered(conductor) == 0 {
+            1
+        } else {
+            ATTEMPTS_MIN
+        };
+        let kinds = conductor.judge.history().answers().kinds.values();
+        kinds.filter(|it| !it.has_answer(&self.scope)).any(|kind| {
+            let running = conductor.members().iter().filter(|it| !it.has_ended);
+            let counts = running.filter_map(|it| kind.answer_counts.get(&it.machine.name));
+            counts.sum::<usize>() >= least
+        })
+    }
+
+    fn failures(&self, conductor: &Conductor) -> Vec<Verdict> {
+        match self.stalled(conductor) {
+            Some((at_ns, member)) if at_ns >= self.halfway_ns() => {
+                vec![self.total_outage(conductor, member)]
+            }
+            _ => self.partial_outages(conductor),
+        }
+    }
+
+    fn halfway_ns(&self) -> u64 {
+        self.scope.since_ns + self.limit.ns / 2
     }
 
     /// Gives the kinds that the workload has first invoked after the recovery the same time.
@@ -146,15 +226,23 @@ impl Liveness {
             .judge
             .history()
             .answers()
-            .count_answered(self.healed_ns)
+            .count_answered(&self.scope)
     }
 
     fn unanswered<'c>(&self, conductor: &'c Conductor) -> Vec<Unanswered<'c>> {
         let kinds = conductor.judge.history().answers().kinds.iter();
-        let all = kinds.map(|(name, kind)| Unanswered {
-            name,
-            answered_ns: kind.answered_ns,
-            attempts: kind.owed(self.healed_ns, |it| is_live(conductor, it)),
+        let all = kinds.map(|(name, kind)| {
+            let mut attempts = kind.owed(&self.scope, |it| is_live(conductor, it));
+            attempts.retain(|it| {
+                let caller = member_of(conductor, &it.call).machine.ip;
+                !self.scope.excluded.contains(&caller)
+                    && (it.response != Response::Refusal || self.scope.includes(it.call.responder))
+            });
+            Unanswered {
+                name,
+                answered_ns: kind.answered_ns(&self.scope),
+                attempts,
+            }
         });
         all.filter(|it| !it.attempts.is_empty() && !is_disabled(conductor))
             .collect()
@@ -164,10 +252,14 @@ impl Liveness {
     /// refusal of another, although it is about to be refused too. Only an operation that has itself
     /// exceeded the limit counts as indeterminate.
     fn first_open_line(&self, conductor: &Conductor) -> usize {
+        // An outage may end at the limit, so its refusals cannot wait any longer.
+        if self.sides.is_some() && conductor.now_ns() >= self.scope.since_ns + self.limit.ns {
+            return usize::MAX;
+        }
         let in_flight = conductor.judge.history().answers().in_flight();
         let open = in_flight.filter(|it| {
             is_live(conductor, it)
-                && conductor.now_ns() < it.at_ns.max(self.healed_ns) + self.limit.ns
+                && conductor.now_ns() < it.at_ns.max(self.scope.since_ns) + self.limit.ns
         });
         open.map(|it| it.line).min().unwrap_or(usize::MAX)
     }
@@ -211,7 +303,7 @@ impl Liveness {
         let is_open = |it: &&Attempt| it.response == Response::Refusal || can_retry(conductor, it);
         let kinds = self.unanswered(conductor).into_iter();
         let open = kinds.filter(|kind| kind.attempts.iter().any(is_open));
-        open.map(|kind| kind.attempts[0].call.at_ns.max(self.healed_ns) + self.limit.ns)
+        open.map(|kind| kind.attempts[0].call.at_ns.max(self.scope.since_ns) + self.limit.ns)
             .max()
     }
 
@@ -219,18 +311,24 @@ impl Liveness {
     fn expects_retry(&self, conductor: &Conductor) -> bool {
         let kinds = conductor.judge.history().answers().kinds.values();
         let mut failed = kinds
-            .filter(|it| !it.has_answer(self.healed_ns))
+            .filter(|it| !it.has_answer(&self.scope))
             .filter_map(|kind| {
                 let last = kind.attempts.values().next_back()?;
-                (!kind.has_answer(last.call.at_ns)).then_some(last)
+                (!kind.has_answer(&Scope::since(last.call.at_ns))).then_some(last)
             });
         reason_to_skip(conductor).is_none() && failed.any(|it| is_live(conductor, &it.call))
     }
 
-    /// Returns the [`last_attempt`] of a workload that has no answer at all.
+    /// Returns the [`last_attempt`] of a workload that has no answer at all, not even from a minority.
     fn stalled<'c>(&self, conductor: &'c Conductor) -> Option<(u64, &'c Member)> {
-        last_attempt(conductor)
-            .filter(|_| self.count_answered(conductor) == 0 && !is_disabled(conductor))
+        let is_witness = |member: &Member| {
+            self.sides
+                .iter()
+                .all(|it| it.waits_for_majority(member, self.halfway_ns()))
+        };
+        let answers = conductor.judge.history().answers();
+        let answered = answers.count_answered(&Scope::since(self.scope.since_ns));
+        last_attempt(conductor, is_witness).filter(|_| answered == 0 && !is_disabled(conductor))
     }
 
     fn total_outage(&self, conductor: &Conductor, waiting: &Member) -> Verdict {
@@ -241,18 +339,14 @@ impl Liveness {
         };
         let mut records = vec![
             self.headline("operation"),
-            format!(
-                "the faults ended at {}, and {success}",
-                seconds(self.healed_ns)
-            )
-            .into(),
+            format!("{}, and {success}", self.describe_beginning()).into(),
         ];
         let name = waiting.machine.label();
         if let Some(activity) = history.activity(&waiting.machine.name) {
             records.push(history.cite(activity.last));
             if activity.start != waiting.machine.starts() {
                 records.push(format!("{name} has printed no operation since its restart; if its workload has ended, let it read after every start").into());
-            } else if activity.in_flight > 0 && activity.printed_ns < self.healed_ns {
+            } else if activity.in_flight > 0 && activity.printed_ns < self.scope.since_ns {
                 records.push(format!("{name} has waited since then").into());
             }
         }
@@ -261,7 +355,7 @@ impl Liveness {
                 .iter()
                 .map(|it| it.advice().into()),
         );
-        failure(conductor, records, waiting)
+        self.failure(conductor, records, waiting)
     }
 
     /// Returns a verdict for each kind that the workload has kept trying without an answer.
@@ -269,7 +363,11 @@ impl Liveness {
         if reason_to_skip(conductor).is_some() {
             return Vec::new();
         }
-        let judge = |kind: &Unanswered| {
+        let judge = |mut kind: Unanswered| {
+            if let Some(sides) = &self.sides {
+                kind.attempts
+                    .retain(|it| sides.has_asked_majority(&it.call));
+            }
             let count = kind.attempts.len();
             let mut attempts = kind.attempts.iter();
             let latest = attempts
@@ -281,49 +379,70 @@ impl Liveness {
                 Some(at_ns) => format!("the last one with an answer began at {}", seconds(at_ns)),
                 None => "none has ever succeeded".into(),
             };
-            let healed = seconds(self.healed_ns);
+            let beginning = self.describe_beginning();
             let records = vec![
                 self.headline(kind.name),
                 answered.into(),
-                format!("{count} were tried after the faults ended at {healed}").into(),
+                format!("{count} were tried after {beginning}").into(),
                 conductor.judge.history().cite(latest.line),
                 kind.advice().into(),
             ];
-            Some(failure(
-                conductor,
-                records,
-                member_of(conductor, &latest.call),
-            ))
+            Some(self.failure(conductor, records, member_of(conductor, &latest.call)))
         };
         self.unanswered(conductor)
-            .iter()
+            .into_iter()
             .filter_map(judge)
             .collect()
     }
 
+    fn describe_beginning(&self) -> String {
+        let time = seconds(self.scope.since_ns);
+        match &self.sides {
+            Some(sides) => format!("{} became unavailable at {time}", sides.label),
+            None => format!("the faults ended at {time}"),
+        }
+    }
+
     fn headline(&self, name: &str) -> Evidence {
         let limit = &self.limit.text;
+        if self.sides.is_some() {
+            let what = format!("the majority answered no {name}");
+            return Evidence::from(format!(
+                "{what} within {limit} of losing a minority of the `voters`"
+            ))
+            .with_cause(what);
+        }
         Evidence::from(format!(
             "no {name} succeeded within {limit} of the last fault"
         ))
         .with_cause(format!("no {name} succeeded after the last fault"))
     }
-}
 
-/// Completes a verdict with the output and the stacks of the machines.
-fn failure(conductor: &Conductor, mut records: Vec<Evidence>, waiting: &Member) -> Verdict {
-    let servers = conductor.supervisor.servers();
-    for member in servers.chain((waiting.spec.role == Role::Client).then_some(waiting)) {
-        let line = member.output.reason(conductor.now_ns());
-        records.extend(
-            line.map(|line| format!("output of {}: {line}", member.machine.label()).into()),
-        );
+    /// Completes a verdict with the output and the stacks of the machines.
+    fn failure(
+        &self,
+        conductor: &Conductor,
+        mut records: Vec<Evidence>,
+        waiting: &Member,
+    ) -> Verdict {
+        let servers = conductor.supervisor.servers();
+        for member in servers.chain((waiting.spec.role == Role::Client).then_some(waiting)) {
+            let line = member.output.reason(conductor.now_ns());
+            records.extend(
+                line.map(|line| format!("output of {}: {line}", member.machine.label()).into()),
+            );
+        }
+        let property = if self.sides.is_some() {
+            FAILOVER
+        } else {
+            RECOVERY
+        };
+        with_stacks(
+            Verdict::invalid(property, records),
+            waiting,
+            conductor.members(),
+        )
     }
-    with_stacks(
-        Verdict::invalid(RECOVERY, records),
-        waiting,
-        conductor.members(),
-    )
 }
 
 fn member_of<'c>(conductor: &'c Conductor, call: &Invocation) -> &'c Member {
@@ -405,10 +524,13 @@ pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
     lost.count() > conductor.scenario.cluster.tolerated().into()
 }
 
-/// Returns the time and the machine of the latest attempt, among the machines that still wait
+/// Returns the time and the machine of the latest attempt, among the selected machines that still wait
 /// for a success. An operation in flight is an attempt now. A client also attempts by
 /// connecting, because many workloads print an operation only once they are connected.
-fn last_attempt<'c>(conductor: &'c Conductor) -> Option<(u64, &'c Member)> {
+fn last_attempt<'c>(
+    conductor: &'c Conductor,
+    selects: impl Fn(&Member) -> bool,
+) -> Option<(u64, &'c Member)> {
     let attempt = |member: &Member| {
         let machine = &member.machine;
         let is_client = member.spec.role == Role::Client;
@@ -431,6 +553,7 @@ fn last_attempt<'c>(conductor: &'c Conductor) -> Option<(u64, &'c Member)> {
     let attempts = conductor
         .members()
         .iter()
+        .filter(|member| selects(member))
         .filter_map(|member| Some((attempt(member)?, member)));
     attempts.max_by_key(|(at_ns, _)| *at_ns)
 }

@@ -1,12 +1,14 @@
 //! The phases of a run: the start, the faults, the recovery and the final check. Each tells the
 //! conductor what to wait for, and fails the run if that takes too long.
 
+mod failover;
 mod faults;
 mod health;
 mod liveness;
 mod readiness;
 mod recovery;
 pub mod setup;
+mod sides;
 mod startup;
 mod templates;
 mod test;
@@ -68,8 +70,8 @@ async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>
         .await?;
     startup.finish(conductor).await?;
     finish_action(conductor).await?;
-    let liveness = Liveness::new(conductor, conductor.now_ns());
-    recover_and_check(conductor, &liveness, setup_ns).await?;
+    let mut liveness = Liveness::new(conductor, conductor.now_ns());
+    recover_and_check(conductor, &mut liveness, setup_ns).await?;
     liveness.conclude(conductor);
     Ok(())
 }
@@ -77,7 +79,7 @@ async fn run_system(conductor: &mut Conductor<'_>, recording: Option<&Recording>
 /// Runs all that follows the faults.
 async fn recover_and_check(
     conductor: &mut Conductor<'_>,
-    liveness: &Liveness,
+    liveness: &mut Liveness,
     setup_ns: u64,
 ) -> Checked {
     // Corruption can keep an action from ending or a majority from starting. No check could pass then.
@@ -85,8 +87,20 @@ async fn recover_and_check(
         return Ok(());
     }
     Recovery::begin(conductor).run().await?;
-    if may_be_unavailable(conductor) && conductor.supervisor.servers().any(|it| it.has_ended) {
+    if has_lost_majority(conductor) {
         return Ok(());
+    }
+    if conductor.scenario.settings.minority_outage.is_planned() {
+        // A client with `wait` may rely on `SIM_FAULTS_END_MS` for its last checks.
+        finish_clients(conductor, setup_ns).await?;
+        liveness.await_late_kinds(conductor).await?;
+        liveness.conclude(conductor);
+        failover::run(conductor).await?;
+        *liveness = Liveness::new(conductor, conductor.now_ns());
+        Recovery::begin(conductor).run().await?;
+        if has_lost_majority(conductor) {
+            return Ok(());
+        }
     }
     templates::finish(conductor).await?;
     finish_clients(conductor, setup_ns).await?;
@@ -100,6 +114,10 @@ async fn recover_and_check(
     }
     wait_for(conductor, |member| member.spec.role == Role::Check).await?;
     liveness.await_late_kinds(conductor).await
+}
+
+fn has_lost_majority(conductor: &Conductor) -> bool {
+    may_be_unavailable(conductor) && conductor.supervisor.servers().any(|it| it.has_ended)
 }
 
 /// Runs until the operator action in progress has ended.

@@ -13,6 +13,7 @@ mod timeouts;
 mod turns;
 pub mod variation;
 
+pub use outages::sample_minority_outage;
 pub use races::shrink_stalls;
 
 use crate::run::scenario::{Settings, params};

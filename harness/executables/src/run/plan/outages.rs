@@ -3,9 +3,11 @@
 //! replicas need snapshots, and a server that is far behind takes part in the next election.
 
 use super::Planner;
-use crate::run::scenario::ELECTION_TIMEOUT_MS;
+use crate::run::scenario::{ELECTION_TIMEOUT_MS, MinorityOutage};
 use crate::spec::system::SystemSpec;
-use gamekeeper_runner::plan::{Direction, Fault, FaultKind};
+use gamekeeper_runner::plan::{Direction, Fault, FaultKind, Target};
+use gamekeeper_world::random::fork;
+use strum::VariantArray;
 
 /// Outages that follow each other.
 struct Series {
@@ -41,6 +43,24 @@ const DURATION_PERCENT: (u64, u64) = (150, 600);
 /// timeout than its file states.
 const VERY_LONG_PERMILLE: u64 = 100;
 const PHASE_MS_MIN: u64 = 8_000;
+/// The share of the seeds, of any theme, that test the promise of `voters`.
+const MINORITY_OUTAGE_PERMILLE: u64 = 300;
+
+/// Decides whether a seed ends with the outage of a minority, and by which fault.
+pub fn sample_minority_outage(seed: u64, spec: &SystemSpec) -> MinorityOutage {
+    let mut manners = MinorityOutage::VARIANTS.to_vec();
+    manners.retain(|manner| {
+        let fault = manner.fault(Target::Leader);
+        fault.is_some_and(|it| spec.generates_as(it.kind(), it.kill_mode()))
+    });
+    let mut rng = fork(seed, "minority outage");
+    let is_possible = !spec.voters.is_empty() && !manners.is_empty();
+    if is_possible && rng.chance(MINORITY_OUTAGE_PERMILLE) {
+        rng.pick(&manners)
+    } else {
+        MinorityOutage::None
+    }
+}
 
 /// Estimates the election timeout. The longer timeouts of a system are usually leases.
 fn election_ms(spec: &SystemSpec) -> u64 {

@@ -3,7 +3,7 @@
 use super::member::{Member, Service};
 use crate::run::engine::Engine;
 use crate::run::output::Transcript;
-use crate::run::scenario::{Settings, faults_end_ms};
+use crate::run::scenario::{Settings, faults_end_ms, may_plan_long_outage};
 use crate::spec::image::{ASSERTIONS, Image, SDK_OUTPUT};
 use crate::spec::machine::{MachineSpec, Role, setting_text};
 use crate::spec::start::FirstStart;
@@ -112,7 +112,7 @@ pub(super) fn create_members(
         Member {
             index,
             machine: engine.add_machine(name, ip, image),
-            env: environment(scenario, id, name, &spec),
+            env: environment(system, scenario, id, name, &spec),
             leader_pattern: spec.leader_pattern().ok().flatten(),
             service: if spec.role == Role::Operator {
                 Service::Stopped
@@ -164,6 +164,7 @@ pub fn placeholders(
 
 /// The environment of a command. Nothing is inherited from the simulator.
 fn environment(
+    system: &SystemSpec,
     scenario: &Scenario<Settings>,
     id: u8,
     name: &str,
@@ -205,6 +206,11 @@ fn environment(
     // An image's values for these would send its assertions to a file that is never checked.
     env.insert("ANTITHESIS_OUTPUT_DIR", SDK_OUTPUT);
     env.insert("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS);
+    let checks_failover =
+        scenario.settings.minority_outage.is_planned() || may_plan_long_outage(scenario, system);
+    if checks_failover && machine.role == Role::Client {
+        env.insert("SIM_CHECKS_FAILOVER", "1");
+    }
     env.extend((machine.role == Role::Check).then_some(("SIM_HISTORY", HISTORY)));
     env.extend(
         machine

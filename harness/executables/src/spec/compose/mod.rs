@@ -104,7 +104,9 @@ fn translate_project(
         .map_err(|it| format!("`x-sim`: {it}"))?
         .unwrap_or_default();
     let path = project.paths()[0].into();
-    let mut system = parse_system_keys(&extension)?.without_machines(source, path, images);
+    let mut system_keys = parse_system_keys(&extension)?;
+    let voters = system_keys.voters.take();
+    let mut system = system_keys.without_machines(source, path, images);
     system.advice = ADVICE;
     let hash = project.hash(&system.inputs);
     system
@@ -132,7 +134,10 @@ fn translate_project(
     let summary = summarize(&services, &unused);
 
     system.set_machines(services.into_iter().flat_map(|it| it.nodes).collect())?;
-    system.validate().map_err(|it| format!("`x-sim`: {it}"))?;
+    system
+        .set_voters(voters.as_deref())
+        .and_then(|()| system.validate())
+        .map_err(|it| format!("`x-sim`: {it}"))?;
     let digests = system
         .images
         .iter()
