@@ -171,6 +171,9 @@ class Traffic:
         self.log = log
         self.options = options
         self.steps = [step for step in options.steps if random.random() < 2 / 3]
+        if "SIM_CHECKS_FAILOVER" in os.environ and "reconfigure" in self.steps:
+            # A cluster that is left with two voters tolerates no failure.
+            self.steps.remove("reconfigure")
         self.max_size = options.max_size // random.choice([1, 2, 32, 1024])
         self.max_burst = random.choice([1, 5, 20])
         # With a ratio above 1, the log is often empty, as a work queue is.
