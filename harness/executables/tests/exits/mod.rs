@@ -110,6 +110,22 @@ fn partition_or_pause_counts_for_the_server_and_its_peers() {
 }
 
 #[test]
+fn downtime_of_a_peer_counts_before_the_start_of_the_server() {
+    let plan = "{ at_ms = 0, for_ms = 200, fault = { kind = 'kill-all' } }";
+    for (peer, delay_s, expected) in [(2, 0, "valid"), (2, 11, CRASHED), (1, 0, CRASHED)] {
+        let text = format!(
+            "[[server]]\n{CONNECTION}
+            command = '''read n <n; echo x$n >n; [ x$n = xx ] || exec sleep 99
+                bash -c 'echo >/dev/udp/10.0.0.{peer}/9'; sleep {delay_s}; exit 1'''\n{IDLE}"
+        );
+        if let Some((system, _)) = system("exit-starting", &text) {
+            let verdict = run(&system, plan).outcome.verdict.to_string();
+            assert!(verdict.starts_with(expected), "{text}\n{verdict}");
+        }
+    }
+}
+
+#[test]
 fn disk_error_does_not_age_during_a_pause() {
     let pause = "{ at_ms = 1500, for_ms = 12000, fault = { kind = 'pause', target = 'server 1' } }";
     let plan = format!("{}, {pause}", fault("write-error", 1));

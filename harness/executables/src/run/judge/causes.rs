@@ -44,11 +44,12 @@ impl Circumstances<'_> {
 
     fn is_disrupted(self, server: &Member) -> bool {
         let own = server.index;
-        let since_ns = server
-            .now_ns()
-            .saturating_sub(RECENT_NS)
-            .max(server.launched_ns);
-        let recent = Vec::from_iter(self.faults.disruptions().since(since_ns));
+        let disruptions = self.faults.disruptions();
+        let since_ns = server.now_ns().saturating_sub(RECENT_NS);
+        let mut recent = Vec::from_iter(disruptions.since(since_ns.max(server.launched_ns)));
+        // A peer that was restarted before this server may still be recovering.
+        let is_downtime = |it: &Disruption| matches!(it, Disruption::Downtime(_));
+        recent.extend(disruptions.since(since_ns).filter(is_downtime));
         let is_own_or_peer = |index: usize| {
             index == own || self.members[index].is_server() && self.has_peer(own, index)
         };
@@ -67,7 +68,7 @@ impl Circumstances<'_> {
         recent.iter().any(|disruption| match *disruption {
             Disruption::Partition(from, to) => matters(from, to) || matters(to, from),
             Disruption::Pause(index) | Disruption::Disconnection(index) => is_own_or_peer(index),
-            Disruption::Downtime(index) => self.has_peer(own, index),
+            Disruption::Downtime(index) => index != own && self.has_peer(own, index),
             Disruption::StuckDisk(_) => false,
         })
     }
