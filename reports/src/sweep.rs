@@ -27,8 +27,8 @@ const SCENARIOS_LISTED: usize = 3;
 const EMPTY_FILE: &str =
     "has no complete line, as after a full disk; run its sweep again, or delete the file";
 const ALWAYS_FAILS: &str = "every seed and a run without breakpoints fail in this way, so no schedule \
-    is to blame; run the command natively: if it passes, it needs a variable (--env), AVX \
-    (cpu = \"x86-64-v3\" in the system file), or something that the simulator lacks";
+    is to blame; run the command natively: if it passes, it needs a variable (--env) \
+    or something that the simulator lacks";
 
 /// All runs with the same identity.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -285,7 +285,7 @@ impl<'a> Conductor<'a> {
         let now_ns = self.now_ns();
         let member = &self.supervisor[index];
         let text = &line.text;
-        self.judge.advise_on_date(text);
+        self.judge.advise_on_output(text);
         if job == Job::Health {
             member
                 .machine
@@ -366,7 +366,7 @@ impl<'a> Conductor<'a> {
         }
         let member = &self.supervisor[index];
         if !exit.is_success() {
-            self.judge.known.record_failed_process(member);
+            self.judge.record_failed_process(member, exit.status);
         }
         let now = Circumstances {
             members: self.supervisor.members(),

@@ -116,16 +116,21 @@ fn clock_jump_cancels_a_timer_that_asks_for_it() {
 }
 
 #[test]
-fn failure_without_faults_suggests_a_newer_processor() {
+fn newer_processor_is_suggested_only_with_evidence() {
     let kill = "{ at_ms = 0, for_ms = 10, fault = { kind = 'kill', target = 'server 1' } }";
-    for (setting, plan, suggests) in [
-        ("", "", true),
-        ("", kill, false),
-        ("cpu = 'host'", "", false),
+    for (setting, plan, command, suggests) in [
+        ("", "", "kill -ILL $$", true),
+        ("", "", "echo warn: CPU lacks AVX support; false", true),
+        ("", "", "echo warn: CPU lacks AVX support", false),
+        ("", "", "echo sse4=1 avx2=0; false", false),
+        ("", "", "kill -SEGV $$", false),
+        ("", kill, "kill -ILL $$", false),
+        ("cpu = 'host'", "", "kill -ILL $$", false),
     ] {
-        let text = format!("{setting}\n{IDLE}[check]\ncommand = 'kill -ILL $$'");
+        let text = format!("{setting}\n{IDLE}[check]\ncommand = '{command}'");
         if let Some(run) = run_system("processor", &text, plan) {
-            assert_eq!(run.outcome.notes.concat().contains("x86-64-v3"), suggests);
+            let notes = run.outcome.notes.concat();
+            assert_eq!(notes.contains("x86-64-v3"), suggests, "{text}");
         }
     }
 }

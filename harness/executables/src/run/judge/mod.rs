@@ -12,7 +12,7 @@ use crate::run::assertions::{Assertion, Assertions};
 use crate::run::faults::Faults;
 use crate::run::history::{History, OperationLine};
 use crate::run::job::{Exit, ProcessEvidence};
-use crate::run::output::{Ending, Text, Transcript, certificate, sanitizer};
+use crate::run::output::{Ending, Text, Transcript, certificate, processor, sanitizer};
 use crate::run::properties::{
     ACTION_FAILED, CANNOT_START, ENDLESS_COMPUTATION, FAILOVER, NOT_SIMULATED, OUT_OF_MEMORY,
     RECOVERY, SERVER_CRASHED, SERVER_UNHEALTHY, SETUP_FAILED, TEST_FAILED, TIMEOUT,
@@ -67,6 +67,8 @@ pub struct Judge<'a> {
     has_failed_over: bool,
     /// Whether a health command has run after the faults.
     has_checked_health: bool,
+    /// Whether a signal or a message suggests that a program needs a newer processor.
+    may_lack_cpu_feature: bool,
 }
 
 impl<'a> Judge<'a> {
@@ -85,6 +87,7 @@ impl<'a> Judge<'a> {
             has_recovered: false,
             has_failed_over: false,
             has_checked_health: false,
+            may_lack_cpu_feature: false,
         }
     }
 
@@ -176,11 +179,17 @@ impl<'a> Judge<'a> {
         })
     }
 
-    /// Suggests another date if the default one may have caused the error in a line of output.
-    pub fn advise_on_date(&mut self, line: &str) {
+    /// Looks in a line of output for errors that the default date or processor may have caused.
+    pub fn advise_on_output(&mut self, line: &str) {
+        self.may_lack_cpu_feature |= processor::is_error(line);
         if self.spec.start_time.is_none() && certificate::is_error(line) {
             self.note(certificate::ADVICE.into());
         }
+    }
+
+    pub fn record_failed_process(&mut self, member: &Member, status: Status) {
+        self.may_lack_cpu_feature |= status == Status::Signal(libc::SIGILL);
+        self.known.record_failed_process(member);
     }
 
     /// Keeps a line that belongs to the first report of a sanitizer, or that hides an operation.
@@ -582,7 +591,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns a note for a program that has failed by itself. One that was built for a newer
-    /// processor rarely says so: it may crash, hang or exhaust the memory.
+    /// processor may crash, hang or exhaust the memory.
     fn suggest_processor(&self, outcome: &Outcome) -> Option<String> {
         let Verdict::Invalid { property, .. } = &outcome.verdict else {
             return None;
@@ -599,9 +608,8 @@ impl<'a> Judge<'a> {
         .into_iter()
         .chain([Role::Setup, Role::Client, Role::Check].map(failed_property))
         .any(|it| it == property);
-        let note = "no fault preceded the failure; if the program works natively, it may need AVX: \
-                    set `cpu` to \"x86-64-v3\" in the system file or in `x-sim`";
-        (is_of_program && self.spec.cpu == Cpu::V2).then(|| note.into())
+        (is_of_program && self.may_lack_cpu_feature && self.spec.cpu == Cpu::V2)
+            .then(|| processor::ADVICE.into())
     }
 
     /// Returns a note for a valid run in which no workload has checked anything.

@@ -4,6 +4,7 @@
 
 pub mod certificate;
 mod defects;
+pub mod processor;
 pub mod sanitizer;
 mod symptom;
 mod transcript;
