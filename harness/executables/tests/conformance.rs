@@ -6,6 +6,7 @@
 mod common;
 
 use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_runner::plan::{Fault, PlannedFault, Target};
 use gamekeeper_runner::{Keep, System};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,15 +22,24 @@ const PHASES: &str = "[phases]\nwarmup_ms = 1\nfaults_ms = 1\nrecovery_ms = 1\nf
 struct Placement {
     server: &'static str,
     client: &'static str,
+    /// Whether the server is paused from 1 s to 2 s.
+    has_pause: bool,
 }
 
 const ONE_MACHINE: Placement = Placement {
     server: "exec sleep 86400",
     client: "exec {program}",
+    has_pause: false,
 };
 const TWO_MACHINES: Placement = Placement {
     server: "exec {program} serve",
     client: "exec {program} connect s1",
+    has_pause: false,
+};
+const PAUSED_SERVER: Placement = Placement {
+    server: "{program} && exec sleep 86400",
+    client: "exec sleep 9",
+    has_pause: true,
 };
 
 /// A directory that is removed unless the test fails.
@@ -116,7 +126,7 @@ fn check(name: &str, family: &str, placement: Placement) {
     let scratch = Scratch(Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory));
     let [file, program, native] = ["system.toml", "program", "native"].map(|it| scratch.0.join(it));
     fs::create_dir_all(&native).unwrap();
-    let Placement { server, client } = placement;
+    let Placement { server, client, .. } = placement;
     let text = format!(
         "{PHASES}\n[[server]]\ncommand = '{server}'\n[[client]]\ncommand = '{client}'\nwait = true\n"
     );
@@ -127,7 +137,14 @@ fn check(name: &str, family: &str, placement: Placement) {
     compile(family, &program);
     let native = run_natively(&program, &native);
     for seed in SEEDS {
-        let run = system.run(&system.generate(seed, 0), Keep::Everything);
+        let mut scenario = system.generate(seed, 0);
+        if placement.has_pause {
+            let target = Target::Server(1);
+            scenario.plan = vec![PlannedFault::new(1000, 1000, Fault::Pause { target })];
+            scenario.phases.faults_ms = 4000;
+            scenario.settings.pauses_interrupt = true;
+        }
+        let run = system.run(&scenario, Keep::Everything);
         let output = run.trace.lines().filter_map(|line| line.split_once(" | "));
         let simulated = by_side(output.map(|(_, line)| line));
         let verdict = run.outcome.verdict;
@@ -172,4 +189,9 @@ fn tcp_between_machines() {
 #[test]
 fn udp_between_machines() {
     check("udp-between-machines", "udp", TWO_MACHINES);
+}
+
+#[test]
+fn pauses() {
+    check("pauses", "pauses", PAUSED_SERVER);
 }

@@ -359,6 +359,7 @@ impl System for Executables {
             schedule: None,
             disk_model: self.spec.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
+            pauses_interrupt: fork(seed, "kind of pause").chance(500),
             theme: self.spec.theme_of(seed),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);

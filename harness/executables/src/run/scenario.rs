@@ -25,6 +25,9 @@ pub struct Settings {
     /// The maximum time by which a sleep or a timeout of a system call is late.
     #[serde(default)]
     pub timer_slack_us: u32,
+    /// Whether pauses interrupt system calls as `SIGSTOP` does. A paused virtual machine does not.
+    #[serde(default)]
+    pub pauses_interrupt: bool,
     /// The Unix time at the start, in seconds, if it comes from the calendar or the command line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<u32>,
@@ -116,6 +119,9 @@ impl fmt::Display for Settings {
             writeln!(f, "outage     of a minority, after the recovery: {manner}")?;
         }
         writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
+        if self.pauses_interrupt {
+            writeln!(f, "pauses     interrupt system calls")?;
+        }
         for assignment in self.assignments() {
             writeln!(f, "setting    {assignment}")?;
         }

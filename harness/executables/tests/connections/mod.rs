@@ -1,6 +1,8 @@
 //! TCP under faults. `ci/harness/tcp-model.sh` compares such sequences with Linux.
 
 use super::{planned, system};
+use gamekeeper_executables::Executables;
+use gamekeeper_runner::scenario::ScenarioFile;
 use gamekeeper_runner::{Keep, System};
 use std::process::Command;
 
@@ -12,19 +14,25 @@ const HALF_OPEN: &str =
 const ISOLATE: &str =
     "{ at_ms = 0, for_ms = 3000, fault = { kind = 'isolate', target = 'server 2' } }";
 
-/// Runs the `scripts` of `peer.c` on two servers, and checks how the result of reading begins. The
-/// faults come during the first pause of a script.
-fn check(name: &str, scripts: [&str; 2], plan: &[&str], expected: &str) {
+/// Returns two servers that run these `scripts` of `peer.c`.
+fn peers(name: &str, scripts: [&str; 2]) -> Option<Executables> {
     let servers = scripts.map(|it| format!("[[server]]\ncommand = 'exec {{dir}}/peer {it}'\n"));
     let phases = "phases = { warmup_ms = 1000, faults_ms = 4000, recovery_ms = 2000 }";
     let text = format!("{phases}\n{}", servers.concat());
-    let Some((system, dir)) = system(&format!("connection-{name}"), &text) else {
-        return;
-    };
+    let (system, dir) = system(&format!("connection-{name}"), &text)?;
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/connections/peer.c");
     let mut compiler = Command::new("cc");
     compiler.args([source, "-o"]).arg(dir.join("peer"));
     assert!(compiler.status().unwrap().success());
+    Some(system)
+}
+
+/// Runs the `scripts` of `peer.c` on two servers, and checks how the result of reading begins. The
+/// faults come during the first pause of a script.
+fn check(name: &str, scripts: [&str; 2], plan: &[&str], expected: &str) {
+    let Some(system) = peers(name, scripts) else {
+        return;
+    };
     let mut scenario = planned(&system, &plan.join(","));
     scenario.network.window_bytes = 64;
     for seed in 0..4 {
@@ -48,6 +56,25 @@ fn any_segment_for_a_lost_connection_provokes_a_reset() {
 fn idle_end_does_not_notice_a_lost_connection() {
     check("idle", ["wr", "."], &[POWER_CUT], "hangs");
     check("lost-reset", ["wr", "."], &[ISOLATE, KILL], "hangs");
+}
+
+#[test]
+fn scripted_pause_interrupts_calls_in_some_seeds() {
+    let Some(system) = peers("pause", ["or", "."]) else {
+        return;
+    };
+    let plan =
+        "plan = [{ at_ms = 0, for_ms = 9, fault = { kind = 'pause', target = 'server 1' } }]";
+    for (setting, expected) in [("", 1..8), ("pauses_interrupt = false", 0..1)] {
+        let file = ScenarioFile::parse(&format!("{setting}\n{plan}")).unwrap();
+        let is_interrupted = |seed: &u64| {
+            let scenario = file.resolve(&system, Some(*seed), None).unwrap();
+            let trace = system.run(&scenario, Keep::Everything).trace;
+            trace.contains("result: Interrupted") && trace.contains("interrupted `read` in peer")
+        };
+        let count = (0..8).filter(is_interrupted).count();
+        assert!(expected.contains(&count), "{setting}: {count}");
+    }
 }
 
 #[test]

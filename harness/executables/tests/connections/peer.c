@@ -46,6 +46,7 @@ int main(int argc, char **argv) {
         if (*step == 's') shutdown(fd, SHUT_WR);
         if (*step == 't') setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &(int){1000}, sizeof(int));
         if (*step == 'l') setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 9}, sizeof(struct linger));
+        if (*step == 'o') setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){3}, sizeof(struct timeval));
         if (*step == 'q' && !ioctl(fd, TIOCOUTQ, &queued)) dprintf(1, "result: %d queued\n", queued);
         if (*step == 'e') dprintf(1, "result: %s\n", time(NULL) - began > 2 ? "late" : "early");
         if (*step == 'k') setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){1}, sizeof(int));

@@ -570,6 +570,7 @@ impl Task {
         let mut done = 0;
         let attempt = || loop {
             done += put(done)?;
+            self.end_call_at_pause();
             if done >= from.len() {
                 return Ok(done);
             }

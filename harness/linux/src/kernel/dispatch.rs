@@ -88,7 +88,10 @@ impl Task {
             io_destroy => self.sys_io_destroy(a).await,
             io_submit => self.sys_io_submit(a, b as i64, c).await,
             io_cancel => self.sys_io_cancel(a, b),
-            io_getevents => self.sys_io_getevents([a, b, c, d, e, 0]).await,
+            io_getevents => {
+                self.end_call_at_pause();
+                self.sys_io_getevents([a, b, c, d, e, 0]).await
+            }
             io_pgetevents => self.sys_io_getevents(args).await,
 
             // Paths.

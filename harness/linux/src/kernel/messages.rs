@@ -354,6 +354,7 @@ impl Task {
                 }
                 let (data, envelope) = socket.incoming.peek_bytes(into.len() - received.count)?;
                 received.count += self.scatter(into, received.count, &data)?;
+                self.end_call_at_pause();
                 // The data stays in the buffer if it cannot be copied.
                 if !has(MSG_PEEK) {
                     incoming.discard(data.len());
@@ -478,6 +479,7 @@ impl Task {
                 Err(Failure::Errno(_) | Failure::Interrupted) if index > 0 => return Ok(index),
                 Err(failure) => return Err(failure),
             };
+            self.end_call_at_pause();
             flags |= if flags & MSG_WAITFORONE != 0 {
                 MSG_DONTWAIT
             } else {

@@ -152,6 +152,8 @@ pub struct Kernel {
     last_id: Cell<i32>,
     /// Counts the signals, for edge-triggered epoll on a signalfd.
     signals_sent: Cell<u64>,
+    /// Counts the pauses that interrupt system calls.
+    interrupting_pauses: Cell<u64>,
     notifier: Rc<inotify::Notifier>,
     futexes: RefCell<Vec<Weak<futex::Waiter>>>,
     locks: RefCell<Vec<locks::Lock>>,
@@ -190,6 +192,7 @@ impl Kernel {
             idle_init: OnceCell::new(),
             last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
             signals_sent: Cell::new(0),
+            interrupting_pauses: Cell::new(0),
             futexes: RefCell::default(),
             locks: RefCell::default(),
             lock_requests: RefCell::default(),
@@ -238,6 +241,9 @@ impl Kernel {
 
     /// Pauses or resumes all threads. Connections continue to receive data.
     pub fn set_paused(&self, is_paused: bool) {
+        if is_paused && self.machine.shared.options.pauses_interrupt {
+            self.interrupting_pauses.update(|count| count + 1);
+        }
         self.executor.set_paused(is_paused);
     }
 

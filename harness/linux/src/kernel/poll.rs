@@ -357,6 +357,7 @@ impl Task {
                 Ok(events.len() as u64)
             }
         };
+        self.end_call_at_pause();
         zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await)
     }
 }

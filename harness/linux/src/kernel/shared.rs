@@ -50,6 +50,8 @@ pub struct Options {
     pub sync_latency: LatencyModel,
     /// The most by which the timeouts of an idle thread are delayed.
     pub timer_slack_ns: u64,
+    /// Whether a pause ends the system calls that Linux does not restart after `SIGSTOP`.
+    pub pauses_interrupt: bool,
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
     /// Returns the lines of a write to a file that also count as output of the main job.

@@ -523,6 +523,7 @@ impl Task {
     pub(super) async fn sys_rt_sigtimedwait(&self, set: u64, info: u64, timeout: u64) -> Result {
         let set = self.read::<u64>(set)?;
         let deadline = self.deadline_after(timeout)?;
+        self.end_call_at_pause();
         let taken = without_restart(
             self.wait(Wait::Sleep, deadline, || self.take_signal(set))
                 .await,

@@ -133,7 +133,10 @@ impl Task {
             .unwrap_or_default();
         Ok(match abi::decode_padded::<Timeval>(&time).to_ns()? {
             0 => Deadline::Never,
-            ns => self.kernel.deadline_in(ns),
+            ns => {
+                self.end_call_at_pause();
+                self.kernel.deadline_in(ns)
+            }
         })
     }
 

@@ -54,6 +54,8 @@ pub(super) struct Task {
     pub(super) is_spawning: Cell<bool>,
     /// The deadline of the current wait, or `Now` outside one.
     pub(super) blocked_until: Cell<Deadline>,
+    /// Whether the current system call continues after a pause that interrupts calls.
+    survives_pause: Cell<bool>,
     pace: Pace,
     slack: TimerSlack,
 }
@@ -96,6 +98,7 @@ impl Task {
             preemption: RefCell::default(),
             is_spawning: Cell::new(false),
             blocked_until: Cell::new(Deadline::Now),
+            survives_pause: Cell::new(true),
             pace: Pace::default(),
             slack: TimerSlack::new(kernel.machine.shared.options.timer_slack_ns),
         });
@@ -207,6 +210,7 @@ impl Task {
         let began_ns = self.kernel.runtime.true_ns();
         let previous = self.call.replace(number);
         self.checksum.set(None);
+        self.survives_pause.set(true);
         self.thread.pending_call.set(call);
         // The threads of a scheduler such as Go's cannot be joined, and their creator is no parent
         // of their work.
@@ -316,8 +320,23 @@ impl Task {
             .await;
     }
 
+    /// Marks the current call as one that Linux does not restart after `SIGSTOP` and `SIGCONT`, even
+    /// without a handler. These are the calls that `signal(7)` lists, and all partial transfers.
+    pub(super) fn end_call_at_pause(&self) {
+        self.survives_pause.set(false);
+    }
+
+    fn log_interruption(&self) {
+        if let Some(call) = self.thread.pending_call.get() {
+            let name = self.process.name();
+            let machine = &self.kernel.machine;
+            machine.log(format_args!("the pause has interrupted `{call}` in {name}"));
+        }
+    }
+
     /// Waits until `attempt` returns something other than `EAGAIN`. Fails with `EAGAIN` at the
-    /// deadline, and with [`Failure::Interrupted`] if a signal arrives.
+    /// deadline, with [`Failure::Interrupted`] if a signal arrives, and with `EINTR` if a pause
+    /// [ends the call](Self::end_call_at_pause).
     pub(super) async fn wait<T>(
         &self,
         kind: Wait,
@@ -334,9 +353,17 @@ impl Task {
             (Wait::Uninterruptible, _) | (_, Deadline::Now | Deadline::Never) => 0,
             _ => self.slack.delay_ns(deadline.remaining_ns(kernel)),
         };
+        let mut pauses = kernel.interrupting_pauses.get();
         poll_fn(|cx| {
-            // As in `wait_event_interruptible`, success takes precedence over a signal.
             self.blocked_until.set(Deadline::Now);
+            let was_paused = pauses != kernel.interrupting_pauses.get();
+            pauses = kernel.interrupting_pauses.get();
+            // The call ended when the pause began, whatever has become ready since.
+            if was_paused && kind != Wait::Uninterruptible && !self.survives_pause.get() {
+                self.log_interruption();
+                return Poll::Ready(fail(Errno::EINTR));
+            }
+            // As in `wait_event_interruptible`, success takes precedence over a signal.
             match attempt() {
                 Err(Failure::Errno(Errno::EAGAIN)) => {}
                 result => return Poll::Ready(result),

@@ -186,6 +186,7 @@ impl Task {
                 self.scatter(into, *count, &data)?;
             }
             *count += data.len() as u64;
+            self.end_call_at_pause();
             let is_complete = *count == into.len() || !has(MSG_WAITALL);
             if has(MSG_PEEK) {
                 let waits = !is_complete && !tcp.endpoint().is_read_shut();
@@ -214,6 +215,7 @@ impl Task {
                     TcpState::FinWait2 | TcpState::Close => Ok(()),
                     _ => fail(Errno::EAGAIN),
                 };
+                self.end_call_at_pause();
                 // The call also succeeds after a timeout or a signal (`sk_stream_wait_close`).
                 let _ = self
                     .wait(Wait::Io, self.kernel.deadline_in(linger_ns), attempt)

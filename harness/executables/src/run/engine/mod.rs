@@ -71,6 +71,7 @@ impl<'a> Engine<'a> {
             disk_model: scenario.settings.disk_model,
             sync_latency: scenario.disk.sync.into(),
             timer_slack_ns: u64::from(scenario.settings.timer_slack_us) * 1000,
+            pauses_interrupt: scenario.settings.pauses_interrupt,
             wall_offset_ms: scenario
                 .settings
                 .start_time_in(spec)

@@ -228,6 +228,7 @@ impl Task {
                 self.write(events_at + count * size_of::<IoEvent>() as u64, event)?;
                 context.ring.consume_first(self.kernel.now());
                 count += 1;
+                self.end_call_at_pause();
             }
             match count {
                 0 if self.has_signal() => Err(Failure::Interrupted),
