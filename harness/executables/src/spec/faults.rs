@@ -4,7 +4,7 @@ use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
-pub(super) const DEFAULT_FAULTS: [FaultKind; 31] = [
+pub(super) const DEFAULT_FAULTS: [FaultKind; 32] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
@@ -20,6 +20,7 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 31] = [
     FaultKind::DropDatagrams,
     FaultKind::DuplicateDatagrams,
     FaultKind::ReorderDatagrams,
+    FaultKind::SplitWrites,
     FaultKind::Kill,
     FaultKind::Terminate,
     FaultKind::KillAll,

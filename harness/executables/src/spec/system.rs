@@ -329,6 +329,9 @@ impl SystemSpec {
                 || self.has(Role::Client))
             && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
             && (self.has(Role::Client) || kind != FaultKind::PartitionClients)
+            && (kind != FaultKind::SplitWrites
+                || self.servers().count() > 1
+                || self.has(Role::Client))
     }
 
     /// True if faults of this kind are generated with this mode, which only kills have.

@@ -78,6 +78,14 @@ fn scripted_pause_interrupts_calls_in_some_seeds() {
 }
 
 #[test]
+fn small_writes_are_split_only_during_the_fault() {
+    let split = "{ at_ms = 0, for_ms = 2000, fault = { kind = 'split-writes', target = 'server 2', permille = 500 } }";
+    check("split-in", [".pc", "P"], &[split], "split");
+    check("split-out", ["P", ".pc"], &[split], "split");
+    check("unsplit", ["p..pc", "P"], &[split], "whole");
+}
+
+#[test]
 fn kill_closes_sockets() {
     check("unsent", [".r", "W"], &[KILL], "end after 400000 bytes");
     check("unread", ["wr", "."], &[KILL], RESET);

@@ -32,6 +32,19 @@ static void read_to_end(int fd) {
     dprintf(1, "result: %s after %ld bytes\n", count ? strerror(errno) : "end", total);
 }
 
+static void send_pairs(int fd) {
+    for (int i = 0; i < 50; i++) {
+        send(fd, buffer, 2, 0);
+        usleep(10000);
+    }
+}
+
+static void read_pairs(int fd) {
+    long count;
+    while ((count = read(fd, buffer, 2)) == 2) {}
+    dprintf(1, "result: %s\n", count ? "split" : "whole");
+}
+
 int main(int argc, char **argv) {
     // A restarted server does nothing.
     if (open("started", O_CREAT | O_EXCL, 0600) < 0) pause();
@@ -52,6 +65,8 @@ int main(int argc, char **argv) {
         if (*step == 'k') setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){1}, sizeof(int));
         if (*step == 'k') setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
         while (*step == 'd' && read(fd, buffer, sizeof buffer) > 0) {}
+        if (*step == 'p') send_pairs(fd);
+        if (*step == 'P') read_pairs(fd);
         if (*step == 'r') read_to_end(fd);
         if (*step == 'c') close(fd);
     }

@@ -155,6 +155,23 @@ fn aimed_cuts_are_generated_unless_they_are_skipped() {
 }
 
 #[test]
+fn writes_between_machines_are_split_unless_that_is_skipped() {
+    for (skipped, client, expected) in [
+        ("", CLIENT, 10..30),
+        ("'split-writes'", CLIENT, 0..1),
+        ("", "", 0..1),
+    ] {
+        let text = format!("skip_faults = [{skipped}]\n{IDLE}{client}");
+        let Some((system, _)) = system("split-plans", &text) else {
+            return;
+        };
+        let faults = (0..40).flat_map(|seed| system.generate(seed, INTENSITY_NORMAL).plan);
+        let splits = faults.filter(|it| it.fault.kind() == FaultKind::SplitWrites);
+        assert!(expected.contains(&splits.count()), "{text}");
+    }
+}
+
+#[test]
 fn clean_restart_comes_as_soon_as_the_servers_have_started() {
     for (setup, warmup_ms) in [("", 2_000), ("[setup]\ncommand = 'true'", 1)] {
         let Some((system, _)) = system("clean-restart", &format!("{IDLE}count = 3\n{setup}"))

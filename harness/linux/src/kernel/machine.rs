@@ -4,6 +4,7 @@
 //! power, and a disk until that is replaced.
 
 use super::hooks::{Direction, FaultPoint, Hooks, Message};
+use super::network::SplitFault;
 use super::segments::Segments;
 use super::tcp_table::TcpTable;
 use super::{Activity, Container, Diagnostics, DiskFaults, Event, Kernel, Shared, Unimplemented};
@@ -80,6 +81,7 @@ pub struct Machine {
     disk_faults: RefCell<DiskFaults>,
     cpu_faults: RefCell<CpuFaults>,
     datagram_faults: RefCell<Vec<DatagramFault>>,
+    split_faults: RefCell<Vec<SplitFault>>,
     /// If set, this preempts threads instead of the stalls in `cpu_faults`.
     pub(super) scheduler: RefCell<Option<Scheduler>>,
     pub(super) diagnostics: RefCell<Diagnostics>,
@@ -138,6 +140,7 @@ impl Machine {
             disk_faults: RefCell::default(),
             cpu_faults: RefCell::default(),
             datagram_faults: RefCell::default(),
+            split_faults: RefCell::default(),
             scheduler: RefCell::default(),
             diagnostics: RefCell::default(),
             activity: RefCell::default(),
@@ -397,6 +400,11 @@ impl Machine {
     /// True if the main job runs as in a container.
     pub fn is_container(&self) -> bool {
         self.image.container().is_some()
+    }
+
+    /// The faults that split the TCP writes from and to this machine.
+    pub fn split_faults(&self) -> RefMut<'_, Vec<SplitFault>> {
+        self.split_faults.borrow_mut()
     }
 
     /// The faults of the datagrams that this machine exchanges with others.

@@ -76,6 +76,7 @@ pub use event::{Event, JobId};
 pub use exec::{Launch, StartError};
 pub use fault_points::DiskOperation;
 pub use machine::{BootError, BootImage, Machine};
+pub use network::SplitFault;
 pub use open_ports::{Port, Protocol};
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;

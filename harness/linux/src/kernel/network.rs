@@ -8,7 +8,7 @@ use super::{Machine, Shared};
 use crate::tcp::{Flag, Segment};
 use gamekeeper_io::simulated::Key;
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_world::{HostId, NetConfig};
+use gamekeeper_world::HostId;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,6 +17,17 @@ use std::task::Waker;
 
 /// The time of arrival that the trace has for a segment that is dropped or held.
 const NEVER: u64 = u64::MAX;
+/// The least difference between the latencies of two parts that a fault has split, so that a waiting
+/// receiver reads the first part alone even on a link without jitter.
+const SPLIT_GAP_NS: u64 = 100_000;
+
+/// A fault that splits some TCP writes at any byte.
+pub struct SplitFault {
+    /// The probability that a write is split, in thousandths.
+    pub permille: u64,
+    /// The true time at which the fault ends.
+    pub until_ns: u64,
+}
 
 /// Distinguishes the random numbers of a flow.
 pub(super) enum Purpose {
@@ -221,7 +232,11 @@ impl Shared {
         let key = flow.key(Purpose::Latency).and(packet.number);
         route.corrupt(&mut packet.segment.data, key);
         let latency_ns = route.latency_ns(key);
-        let Some(len) = packet.choose_split(self.world.net_config()) else {
+        let fault_len = self.apply_split_faults(&packet);
+        // Data that exceeds the size of a segment arrives in two batches, which causes short reads
+        // without the cost of an event for each segment.
+        let segment_bytes = self.world.net_config().window_bytes;
+        let Some(len) = fault_len.or_else(|| packet.choose_split(segment_bytes)) else {
             return launch(packet, latency_ns);
         };
         let rest = Packet {
@@ -229,8 +244,30 @@ impl Shared {
             ..packet
         };
         let other_ns = route.latency_ns(key.and(0));
+        let gap_ns = fault_len.map_or(0, |_| SPLIT_GAP_NS);
         launch(packet, latency_ns.min(other_ns));
-        launch(rest, latency_ns.max(other_ns));
+        launch(rest, latency_ns.max(other_ns) + gap_ns);
+    }
+
+    /// Returns the length of the first part if a fault at either end splits the packet, and logs that.
+    fn apply_split_faults(&self, packet: &Packet) -> Option<u64> {
+        let sender = self.machine(packet.flow.here.machine_ip)?;
+        let receiver = self.machine(packet.flow.there.machine_ip)?;
+        let hits = |it: &SplitFault| {
+            packet.sent_ns < it.until_ns && packet.split_key().chance(it.permille)
+        };
+        let mut ends = [&sender, &receiver].into_iter();
+        let target = ends.find(|it| it.split_faults().iter().any(hits))?;
+        let len = packet.choose_split(1)?;
+        let total = packet.segment.data.len();
+        target.log_as(
+            TraceKind::Adjust,
+            format_args!(
+                "{total} bytes from {} to {} are split after byte {len}",
+                sender.name, receiver.name
+            ),
+        );
+        Some(len)
     }
 
     /// Traces a step of a connection request between machines. `flow` is the client's view.
@@ -249,15 +286,13 @@ impl Packet {
         self.segment.flag == Flag::Syn && !self.flow.is_server
     }
 
-    /// Chooses how many bytes arrive before the rest. Data that exceeds the size of a segment arrives
-    /// in two batches, which causes short reads without the cost of an event for each segment.
-    fn choose_split(&self, config: &NetConfig) -> Option<u64> {
-        let key = self.flow.key(Purpose::Split).and(self.number);
-        let unit = if key.chance(config.short_write_permille) {
-            1
-        } else {
-            config.window_bytes
-        };
+    fn split_key(&self) -> Key {
+        self.flow.key(Purpose::Split).and(self.number)
+    }
+
+    /// Chooses how many bytes arrive before the rest, as a multiple of `unit`.
+    fn choose_split(&self, unit: u64) -> Option<u64> {
+        let key = self.split_key();
         let boundaries = (self.segment.data.len() as u64).saturating_sub(1) / unit;
         (boundaries > 0).then(|| unit * (1 + key.and(1).below(boundaries)))
     }

@@ -203,6 +203,7 @@ impl Nemesis {
             | Fault::DropDatagrams { target, .. }
             | Fault::DuplicateDatagrams { target, .. }
             | Fault::ReorderDatagrams { target, .. }
+            | Fault::SplitWrites { target, .. }
             | Fault::JournalStall { target, .. }
             | Fault::ZeroedAppend { target }
             | Fault::SlowCpu { target, .. } => {
@@ -358,6 +359,11 @@ impl Nemesis {
             Fault::ReorderDatagrams {
                 target, permille, ..
             } => (self.resolve(*target), datagrams(permille, "reordered")),
+            Fault::SplitWrites { target, permille } => {
+                let what =
+                    format!("{permille} in 1000 TCP writes from and to it arrive in two parts");
+                (self.resolve(*target), what)
+            }
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             Fault::Kill { .. }
             | Fault::KillAll { .. }

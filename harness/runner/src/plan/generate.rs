@@ -316,6 +316,7 @@ impl PlanGenerator {
             | Fault::DropDatagrams { .. }
             | Fault::DuplicateDatagrams { .. }
             | Fault::ReorderDatagrams { .. }
+            | Fault::SplitWrites { .. }
             | Fault::RefuseConnects { .. }
             | Fault::CorruptBytes { .. }
             | Fault::Kill { .. }
@@ -445,6 +446,7 @@ impl PlanGenerator {
             | FaultKind::DropDatagrams
             | FaultKind::DuplicateDatagrams
             | FaultKind::ReorderDatagrams
+            | FaultKind::SplitWrites
             | FaultKind::NameOutage
             | FaultKind::JournalStall
             | FaultKind::ZeroedAppend

@@ -295,6 +295,12 @@ pub enum Fault {
         /// Maximum additional delay.
         extra_us: u64,
     },
+    /// Delivers TCP writes from and to a server in two parts, however small they are.
+    SplitWrites {
+        target: Target,
+        /// The probability that a write is split, in thousandths.
+        permille: u64,
+    },
     /// Kills a server and restarts it.
     Kill {
         target: Target,
@@ -500,6 +506,7 @@ impl FaultKind {
             | FaultKind::DropDatagrams
             | FaultKind::DuplicateDatagrams
             | FaultKind::ReorderDatagrams
+            | FaultKind::SplitWrites
             | FaultKind::SlowCpu => true,
             FaultKind::PartitionHalves
             | FaultKind::PartitionRing
@@ -583,6 +590,7 @@ impl Fault {
             | Fault::DropDatagrams { .. }
             | Fault::DuplicateDatagrams { .. }
             | Fault::ReorderDatagrams { .. }
+            | Fault::SplitWrites { .. }
             | Fault::CorruptBytes { .. } => Family::Link,
             Fault::Kill { .. }
             | Fault::Terminate { .. }
@@ -666,6 +674,7 @@ impl Fault {
             | Fault::DropDatagrams { target, .. }
             | Fault::DuplicateDatagrams { target, .. }
             | Fault::ReorderDatagrams { target, .. }
+            | Fault::SplitWrites { target, .. }
             | Fault::RefuseConnects { target }
             | Fault::Kill { target, .. }
             | Fault::CrashLoop { target, .. }

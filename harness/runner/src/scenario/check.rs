@@ -331,7 +331,9 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
             within("stall_ms", stall_ms, 1, MS_MAX);
             within("every_ms", every_ms, 1, MS_MAX);
         }
-        Fault::DropDatagrams { permille, .. } => within("permille", permille, 1, 1000),
+        Fault::DropDatagrams { permille, .. } | Fault::SplitWrites { permille, .. } => {
+            within("permille", permille, 1, 1000)
+        }
         Fault::DuplicateDatagrams {
             permille, extra_us, ..
         }
@@ -492,6 +494,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::DropDatagrams { .. }
         | Fault::DuplicateDatagrams { .. }
         | Fault::ReorderDatagrams { .. }
+        | Fault::SplitWrites { .. }
         | Fault::SlowCpu { .. }
         | Fault::IoError { .. }
         | Fault::DiskFull { .. }

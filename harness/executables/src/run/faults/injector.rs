@@ -9,7 +9,7 @@ use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::datagram_faults::{DatagramFault, Effect};
 use gamekeeper_linux::disk::FileCorruption;
-use gamekeeper_linux::kernel::{Machine, ReadError};
+use gamekeeper_linux::kernel::{Machine, ReadError, SplitFault};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runner::nemesis::{
@@ -198,6 +198,7 @@ impl Injector {
             *machine.disk_faults() = Default::default();
             self.aimed_cuts.disarm(machine);
             machine.datagram_faults().clear();
+            machine.split_faults().clear();
             if std::mem::take(&mut *machine.cpu_faults()).is_active() {
                 machine.kernel().inspect(|kernel| kernel.reconsider_waits());
             }
@@ -393,6 +394,10 @@ impl FaultInjector for Injector {
                 let extra_ns = extra_us * 1000;
                 disturb_datagrams(Effect::Reorder { extra_ns }, *permille);
             }
+            Fault::SplitWrites { permille, .. } => machine.split_faults().push(SplitFault {
+                permille: *permille,
+                until_ns,
+            }),
             Fault::Action { .. } if self.action.is_some() => {
                 return Err("another action is in progress");
             }

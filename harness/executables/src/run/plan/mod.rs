@@ -9,6 +9,7 @@ mod outages;
 mod races;
 mod restarts;
 pub mod schedule;
+mod splits;
 mod timeouts;
 mod turns;
 pub mod variation;
@@ -94,6 +95,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
         planner.disturb_datagrams();
     }
     turns::generate(&mut planner);
+    splits::generate(&mut planner);
     aimed::power_cuts(&mut planner);
     planner.plan.sort_by_key(|planned| planned.at_ms);
     planner.plan

@@ -32,7 +32,10 @@ fn themes_for(kind: FaultKind, spec: &SystemSpec) -> &'static [Theme] {
         // Every plan of `restarts`, `durability` or `races` has one of these.
         FaultKind::Kill | FaultKind::KillAt | FaultKind::Stall => &[],
         // Many seeds of most themes have these.
-        FaultKind::CorruptFiles | FaultKind::JournalStall | FaultKind::ZeroedAppend => &[],
+        FaultKind::CorruptFiles
+        | FaultKind::JournalStall
+        | FaultKind::ZeroedAppend
+        | FaultKind::SplitWrites => &[],
         // In `mixed`, a second server could lose its data to `replace-disk`.
         FaultKind::BitRot => &[Theme::DiskErrors],
         // Many servers exit on these, which would end the run before an outage shows its effect.

@@ -45,6 +45,7 @@ impl Class {
                 DropDatagrams,
                 DuplicateDatagrams,
                 ReorderDatagrams,
+                SplitWrites,
                 CorruptBytes,
             ],
             Class::Kill => &[
