@@ -45,6 +45,7 @@ jobs:
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: packaging/release.sh check harness
+      - run: ci/steps/install-packages.sh redis-server python3-redis
       - run: ci/packages/harness.sh target/artifacts
       - run: dpkg -i target/artifacts/*.deb && ci/packages/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness
       - uses: actions/upload-artifact@v7

@@ -29,7 +29,10 @@ run_job() {
 }
 
 part tutorial "Test the harness's packages, its tutorial and the script of its GitHub Action"
-run_tutorial() { step tutorial ci/packages/harness.sh; }
+run_tutorial() {
+    install_packages redis-server python3-redis
+    step tutorial ci/packages/harness.sh
+}
 
 part alerts "Test the alert rules, and check the copy that the Helm chart installs"
 check_chart_alerts() {
