@@ -10,7 +10,7 @@ use gamekeeper_core::base::{DiskOp, Event, LinkId, ServerId};
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::Outcome;
-use gamekeeper_runner::nemesis::{Occurrence, Triggers};
+use gamekeeper_runner::nemesis::{Endpoint, Occurrence, Triggers};
 use gamekeeper_runner::plan::DiskOperation;
 use gamekeeper_world::lock;
 use std::sync::{Arc, Mutex};
@@ -91,7 +91,7 @@ impl TriggerEvents {
             at_ns: by.at_ns,
             kind,
             server: by.server.0,
-            peer: peer.map(|id| id.0),
+            peer: peer.map(|id| Endpoint::Server(id.0)),
         };
         for fired in lock(&self.0.triggers).observe(occurrence) {
             self.0.commands.signal(Signal::Triggered(Box::new(fired)));

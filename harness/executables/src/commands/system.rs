@@ -1,6 +1,7 @@
 //! The executables of a system file as a system under test for the runner.
 
 use crate::commands::archive;
+use crate::run::events::{EventKind, check_triggers};
 use crate::run::history::JsonHistory;
 use crate::run::judge::is_plain_test_failure;
 use crate::run::observation::{Observation, Recording};
@@ -447,6 +448,7 @@ impl System for Executables {
         self.check_exemptions(&scenario.plan, problems);
         self.check_site_faults(scenario, problems);
         self.check_kill_modes(scenario, problems);
+        check_triggers(&scenario.plan, problems);
         for (index, planned) in scenario.plan.iter().enumerate() {
             if let Fault::Action {
                 name, interrupt, ..
@@ -482,6 +484,10 @@ impl System for Executables {
         faults::is_supported(kind) && self.spec.check_fault(kind).is_ok()
     }
 
+    fn event_kinds(&self) -> Vec<String> {
+        EventKind::names()
+    }
+
     fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {
         params(scenario)
     }
@@ -508,6 +514,7 @@ impl System for Executables {
                 }
             });
         }
+        plan::shrink_replies(shrinker);
         plan::shrink_stalls(shrinker, |scenario| self.stalled_places(scenario));
         schedule::shrink(shrinker);
     }

@@ -2,7 +2,7 @@
 //! passes each event of a kernel to the part that it concerns. The phases say for how long.
 
 use crate::run::engine::Engine;
-use crate::run::faults::{Faults, Triggers};
+use crate::run::faults::{Faults, Policies};
 use crate::run::health::Probe;
 use crate::run::job::{Exit, Job, ProcessEvidence};
 use crate::run::judge::evidence::{command_failure, not_simulated};
@@ -61,17 +61,18 @@ impl<'a> Conductor<'a> {
         tracer: Rc<Tracer>,
         observation: &Observation,
     ) -> Conductor<'a> {
-        let triggers = Triggers::new(scenario.seed);
+        let planned = Policies::new(scenario.seed);
         let sites = Rc::new(Sites::default());
         let policies: Vec<Rc<dyn FaultPolicy>> = vec![
-            triggers.crash_points.clone(),
-            triggers.aimed_cuts.clone(),
+            planned.crash_points.clone(),
+            planned.aimed_cuts.clone(),
+            planned.events.clone(),
             sites.clone(),
         ];
         let mut engine = Engine::new(spec, scenario, world.clone(), tracer, policies, observation);
         let recorder = observation.recorder.clone();
         let supervisor = Supervisor::new(spec, scenario, &mut engine, recorder.clone());
-        let faults = Faults::new(spec, scenario, world, engine.machines(), triggers, recorder);
+        let faults = Faults::new(spec, scenario, world, engine.machines(), planned, recorder);
         Conductor {
             spec,
             scenario,
@@ -253,8 +254,10 @@ impl<'a> Conductor<'a> {
                 .endless_computation(member, process.at(&location))),
             Event::OutOfMemory(what) => Err(self.judge.out_of_memory(member, &what)),
             Event::FatalAccess(process) => self.judge.examine_fatal_access(member, &process),
-            // The event only interrupts the engine.
-            Event::FaultBegun => Ok(()),
+            Event::FaultBegun => {
+                self.faults.inject_fired();
+                Ok(())
+            }
         }
     }
 

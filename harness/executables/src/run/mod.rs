@@ -9,7 +9,7 @@
 //! | `engine` | runs the kernels within a budget |
 //! | `supervisor` | starts, stops and restarts the commands of the machines |
 //! | `operator`, `health`, `test_commands` | run further jobs on those machines |
-//! | `faults`, `crash_points`, `sites`, `aimed_cuts` | inject faults at planned times, at random calls, at counted calls and in states of a disk |
+//! | `faults`, `crash_points`, `sites`, `aimed_cuts`, `events` | inject faults at planned times, at random calls, at counted calls, in states of a disk and at replies |
 //! | `output` | reads what processes print |
 //! | `judge`, `properties`, `history`, `answers`, `assertions` | decide the verdict |
 //! | `observation`, `observers`, `recorder` | show a replay to a subcommand |
@@ -22,6 +22,7 @@ pub mod conductor;
 pub mod crash_points;
 pub mod directory;
 pub mod engine;
+pub mod events;
 pub mod faults;
 pub mod health;
 pub mod history;

@@ -4,7 +4,7 @@ use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
-pub(super) const DEFAULT_FAULTS: [FaultKind; 32] = [
+pub(super) const DEFAULT_FAULTS: [FaultKind; 33] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
@@ -15,6 +15,7 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 32] = [
     FaultKind::LatencySpike,
     FaultKind::Clog,
     FaultKind::BreakConnections,
+    FaultKind::LostReply,
     FaultKind::HalfOpen,
     FaultKind::RefuseConnects,
     FaultKind::DropDatagrams,
@@ -53,6 +54,13 @@ pub const DATAGRAM_FAULTS: [FaultKind; 3] = [
     FaultKind::DuplicateDatagrams,
     FaultKind::ReorderDatagrams,
 ];
+/// The kinds that affect the connections of a server, even if it is the only one.
+pub(super) const CONNECTION_FAULTS: [FaultKind; 4] = [
+    FaultKind::LatencySpike,
+    FaultKind::BreakConnections,
+    FaultKind::LostReply,
+    FaultKind::RefuseConnects,
+];
 /// The kinds that need two servers that are not exempt from faults.
 pub(super) const PAIR_FAULTS: [FaultKind; 4] = [
     FaultKind::PartitionLink,
@@ -87,6 +95,7 @@ impl SkippedFaults {
     pub(super) fn has_kind(&self, kind: FaultKind) -> bool {
         self.0.contains(&Skip::Kind(kind))
             || KILL_FAULTS.contains(&kind) && KILL_MODES.iter().all(|it| self.has_mode(*it))
+            || kind == FaultKind::LostReply && self.has_kind(FaultKind::BreakConnections)
             || kind.is_aimed_cut()
                 && (self.has_mode(KillMode::PowerLoss) || self.has_kind(FaultKind::KillAt))
     }

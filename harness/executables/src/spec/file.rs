@@ -333,7 +333,7 @@ struct Section {
     count: usize,
     /// The name of the machine. The machines of a larger group are `NAME-1`, `NAME-2` and so on.
     name: Option<String>,
-    /// For a server: whether faults may hit it, as they do by default.
+    /// For a server or a client: whether faults may hit it, as they do by default.
     faults: Option<bool>,
     /// The name or the path of a container image, which replaces the host's files.
     image: Option<String>,
@@ -486,8 +486,8 @@ impl Section {
             "`health` is empty".into()
         } else if self.stops_after.is_some() && role != Role::Server {
             "`stops_after` applies only to servers".into()
-        } else if self.faults.is_some() && role != Role::Server {
-            "`faults` applies only to servers".into()
+        } else if self.faults.is_some() && !is_group {
+            "`faults` applies only to servers and clients".into()
         } else if self.name.is_some() && !is_group {
             "the machine is named after its section; remove `name`".into()
         } else if let Some(Err(problem)) = self.name.as_deref().map(validate_name) {

@@ -32,7 +32,7 @@ pub struct MachineSpec {
     pub role: Role,
     /// The name that the user has given to the machine.
     pub name: Option<String>,
-    /// For a server: whether faults spare it.
+    /// For a server or a client: whether faults spare it.
     pub is_exempt: bool,
     /// Set if an image replaces the host's files.
     pub container: Option<container::Settings>,

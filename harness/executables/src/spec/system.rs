@@ -3,7 +3,8 @@
 use crate::spec::action::OperatorAction;
 use crate::spec::container::{ContainerImage, Images};
 use crate::spec::faults::{
-    DATAGRAM_FAULTS, DEFAULT_FAULTS, PAIR_FAULTS, SkippedFaults, Theme, servers_min,
+    CONNECTION_FAULTS, DATAGRAM_FAULTS, DEFAULT_FAULTS, PAIR_FAULTS, SkippedFaults, Theme,
+    servers_min,
 };
 use crate::spec::machine::{DEFAULT_DATA, MachineSpec, Role};
 use crate::spec::start::FirstStart;
@@ -270,6 +271,11 @@ impl SystemSpec {
         self.machines.iter().any(|it| it.role == role)
     }
 
+    /// True if a server has another server or a client with which to communicate.
+    pub fn has_network(&self) -> bool {
+        self.servers().count() > 1 || self.has(Role::Client)
+    }
+
     /// The ids of the servers that faults may hit. There is at least one.
     pub fn fault_targets(&self) -> Vec<u16> {
         let servers = (1..).zip(self.servers());
@@ -324,9 +330,8 @@ impl SystemSpec {
         (DEFAULT_FAULTS.contains(&kind) || self.extra_faults.contains(&kind))
             && !self.skip_faults.has_kind(kind)
             && self.servers().count() >= servers_min(kind)
-            && (!DATAGRAM_FAULTS.contains(&kind)
-                || self.servers().count() > 1
-                || self.has(Role::Client))
+            && (!DATAGRAM_FAULTS.contains(&kind) || self.has_network())
+            && (!CONNECTION_FAULTS.contains(&kind) || self.has_network())
             && (!PAIR_FAULTS.contains(&kind) || self.fault_targets().len() > 1)
             && (self.has(Role::Client) || kind != FaultKind::PartitionClients)
             && (kind != FaultKind::SplitWrites

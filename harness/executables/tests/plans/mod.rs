@@ -19,6 +19,7 @@ fn a_third_of_the_seeds_have_long_outages_that_overlap() {
         let overlap = |a: &PlannedFault, b: &PlannedFault| {
             use FaultKind::{Kill, Pause, StuckDisk};
             a.fault.family() == Family::Partition
+                && b.trigger.is_none()
                 && matches!(b.fault.kind(), Kill | Pause | StuckDisk)
                 && a.at_ms.max(b.at_ms) + 1_000 < (a.at_ms + a.for_ms).min(b.at_ms + b.for_ms)
         };
@@ -114,7 +115,8 @@ fn datagram_faults_hit_both_directions_spare_loopback_and_end() {
         let plan = [1, 3].map(|id| {
             format!(
                 "{{ at_ms = 0, for_ms = 99000, fault = {{ kind = '{effect}-datagrams', \
-                 target = 'server {id}', permille = 500{fields} }} }}"
+                 target = 'server {id}', permille = 500{fields} }}, \
+                 trigger.event = 'datagram' }}"
             )
         });
         let mut scenario = planned(&system, &plan.join(","));

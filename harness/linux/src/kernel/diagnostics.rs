@@ -19,6 +19,8 @@ pub struct Diagnostics {
 pub struct Activity {
     /// The number of system calls.
     pub calls: u64,
+    /// The number of syncs that have begun.
+    pub syncs: u64,
     /// When a process last called `connect`.
     pub connected_ns: Option<u64>,
     /// Whether a process has tried to reach another machine.

@@ -319,6 +319,7 @@ impl Task {
         let access = Access::Sync { is_of_file };
         let disk = &kernel.fs.media.disk;
         let pending = disk.begin_sync(scope.clone(), kernel.runtime.true_ns());
+        machine.activity.borrow_mut().syncs += 1;
         self.announce_sync(inode.map(Rc::as_ref), access);
         let done_ns = kernel.runtime.now().mono.0 + machine.sample_sync_latency_ns();
         StartedSync {

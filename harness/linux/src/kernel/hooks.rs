@@ -6,9 +6,9 @@
 //! any other thread runs.
 
 use super::machine::Machine;
-use super::{Debuggee, DiskError, DiskOperation, Fate};
+use super::{Debuggee, DiskError, DiskOperation, Fate, Reply};
 use gamekeeper_tracee::{Debugger, Process};
-use gamekeeper_world::StallPlace;
+use gamekeeper_world::{HostId, StallPlace};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -78,10 +78,26 @@ pub trait FaultPolicy {
         false
     }
 
+    /// Called when a process of `machine` has exchanged data with another machine.
+    fn observe_traffic(&self, _machine: &Machine, _traffic: Traffic<'_>) {}
+
     /// Whether the syncs of a machine hang, so that its data is still unsynced at a later crash.
     fn holds_syncs(&self, _machine: &Machine) -> bool {
         false
     }
+}
+
+/// A point in the communication of two machines at which a fault can begin.
+#[derive(Clone, Copy)]
+pub enum Traffic<'a> {
+    /// A process has written a reply, of which nothing has arrived yet.
+    ReplySent(&'a Reply),
+    /// A process has read all that has arrived of a reply.
+    ReplyRead(&'a Reply),
+    Datagram {
+        from: HostId,
+        to: HostId,
+    },
 }
 
 /// What becomes of a [`DiskOperation`].

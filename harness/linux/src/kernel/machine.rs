@@ -3,7 +3,7 @@
 //! A machine has a [`Kernel`] from each boot until it is stopped, a file system until it loses
 //! power, and a disk until that is replaced.
 
-use super::hooks::{Direction, FaultPoint, Hooks, Message};
+use super::hooks::{Direction, FaultPoint, Hooks, Message, Traffic};
 use super::network::SplitFault;
 use super::segments::Segments;
 use super::tcp_table::TcpTable;
@@ -348,6 +348,12 @@ impl Machine {
             .any(|it| it.pass(self, point))
     }
 
+    pub(super) fn announce_traffic(&self, traffic: Traffic<'_>) {
+        for policy in &self.hooks().fault_policies {
+            policy.observe_traffic(self, traffic);
+        }
+    }
+
     /// Records that the machine has sent a message, which may depend on unsynced data.
     pub fn note_message_sent(&self) {
         if self.disk().has_unsynced_changes() {
@@ -430,6 +436,10 @@ impl Machine {
     pub(super) fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, Vec<u64>)> {
         let there = self.neighbour(to)?;
         self.note_peer(to);
+        self.announce_traffic(Traffic::Datagram {
+            from: self.host,
+            to: there.host,
+        });
         let latency_ns =
             self.shared
                 .world

@@ -151,6 +151,7 @@ impl Task {
             free => {
                 let data = self.gather(from, done, free)?;
                 tcp.update(|endpoint, now_ns| endpoint.write(&data, now_ns));
+                tcp.note_write(&self.kernel.machine, data.len() as u64);
                 Ok(data.len() as u64)
             }
         }
@@ -192,6 +193,7 @@ impl Task {
                 let waits = !is_complete && !tcp.endpoint().is_read_shut();
                 return if waits { fail(Errno::EAGAIN) } else { Ok(()) };
             }
+            tcp.note_read(&self.kernel.machine, &data);
             tcp.update(|endpoint, _| endpoint.consume(data.len()));
             if is_complete {
                 return Ok(());

@@ -5,6 +5,7 @@
 use super::hooks::Direction;
 use super::network::{Flow, NetworkEvent, Packet, Purpose};
 use super::ports::{choose_receiver, overlaps};
+use super::replies::Exchange;
 use super::socket::{self, Address, Socket, State};
 use super::{Machine, Shared};
 use crate::tcp::{Endpoint, Flag, Segment, TcpState};
@@ -168,6 +169,7 @@ pub(super) struct ControlBlock {
     packets: Cell<u64>,
     /// The position up to which observers have seen the outgoing data.
     announced: Cell<u64>,
+    pub(super) exchange: RefCell<Exchange>,
 }
 
 impl ControlBlock {
@@ -200,6 +202,7 @@ impl ControlBlock {
             timer_ns: Cell::new(None),
             packets: Cell::new(0),
             announced: Cell::new(0),
+            exchange: RefCell::default(),
         });
         let mut table = machine.volatile.tcp.0.borrow_mut();
         table.insert(Slot::of(&flow), block.clone());
@@ -523,7 +526,7 @@ impl Shared {
         blocks
     }
 
-    fn peer_of(&self, block: &ControlBlock) -> Option<Rc<ControlBlock>> {
+    pub(super) fn peer_of(&self, block: &ControlBlock) -> Option<Rc<ControlBlock>> {
         let machine = self.machine(block.flow.there.machine_ip)?;
         machine.volatile.tcp.get(&block.flow.reversed())
     }

@@ -26,6 +26,8 @@ pub enum Condition {
     Corrupting(u16, u16),
     /// The server's process is paused.
     Paused(u16),
+    /// The processes of a client host are paused.
+    ClientPaused(u32),
     /// The server's disk is full.
     DiskFull(u16),
     /// The server's disk completes no operations.
@@ -88,6 +90,10 @@ pub trait FaultInjector {
     fn adjust(&mut self, adjustment: Adjustment, to: i64);
     /// Breaks every connection of a server, some in the middle of a frame. Both ends notice.
     fn break_connections(&mut self, server: u16);
+    /// Drops the reply that has just fired a trigger, or returns why that is skipped.
+    fn lose_reply(&mut self) -> Result<(), &'static str> {
+        Err("the system does not implement this fault")
+    }
     /// Drops the connections from `end` to `other`, which is not notified.
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
     /// Kills a server's process. A power loss may also drop unsynced writes.

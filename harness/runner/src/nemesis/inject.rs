@@ -109,6 +109,7 @@ impl Nemesis {
                 self.server_mut(server).breaks += 1;
                 injector.break_connections(server);
             }
+            Fault::LostReply {} => injector.lose_reply()?,
             Fault::HalfOpen { target, other } => {
                 let (server, other) = self.pair(*target, *other)?;
                 self.server_mut(server).breaks += 1;
@@ -392,13 +393,14 @@ impl Nemesis {
             | Fault::WallJump { .. }
             | Fault::Drift { .. }
             | Fault::Rollback { .. }
+            | Fault::LostReply {}
             | Fault::Action { .. } => return None,
         };
         let duration = seconds(planned.for_ms * NS_PER_MS);
         Some((server, format!("{what}, for {duration}")))
     }
 
-    fn begin_until(
+    pub(super) fn begin_until(
         &mut self,
         end_ns: u64,
         conditions: &[Condition],

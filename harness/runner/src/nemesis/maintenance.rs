@@ -75,7 +75,7 @@ impl Nemesis {
             | Condition::DiskFull(id)
             | Condition::DiskStuck(id) => id == server,
             Condition::NameOutage(_) => true,
-            Condition::Partitioned(..) | Condition::Armed(..) => false,
+            Condition::Partitioned(..) | Condition::ClientPaused(_) | Condition::Armed(..) => false,
         };
         let mut adjusted = self.adjustments.iter();
         !self.tracked[&server].down

@@ -350,6 +350,7 @@ impl Nemesis {
                 }
                 Condition::Partitioned(..)
                 | Condition::Refusing(_)
+                | Condition::ClientPaused(_)
                 | Condition::NameOutage(_)
                 | Condition::Armed(..) => {}
             }

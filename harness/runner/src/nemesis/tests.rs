@@ -416,7 +416,7 @@ fn peer_is_the_other_end_or_else_the_leader_or_its_follower() {
         (1, None, "kill 2"),
     ] {
         let occurrence = Occurrence {
-            peer,
+            peer: peer.map(Endpoint::Server),
             ..event(1, SENT_VOTE, server)
         };
         let plan = vec![kill_of(Party::Peer, 0, Trigger::on("sent Vote"))];

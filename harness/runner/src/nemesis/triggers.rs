@@ -2,8 +2,8 @@
 //!
 //! Waiting has no side effect, so a run stays the same without the triggers that never fired.
 
-use super::{Action, FaultInjector, Nemesis};
-use crate::plan::{Party, PlannedFault, Target, Trigger};
+use super::{Action, Condition, Endpoint, FaultInjector, Nemesis};
+use crate::plan::{FaultKind, Party, PlannedFault, Target, Trigger};
 use crate::scenario::Scenario;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Outcome, TriggerOutcome};
@@ -19,8 +19,8 @@ pub struct Occurrence {
     /// An index into [`System::event_kinds`](crate::System::event_kinds).
     pub kind: usize,
     pub server: u16,
-    /// The server with which `server` was dealing, such as the other end of a message.
-    pub peer: Option<u16>,
+    /// The node with which `server` was dealing, such as the other end of a message.
+    pub peer: Option<Endpoint>,
 }
 
 /// A fault whose trigger has fired, for [`Nemesis::schedule_fired`].
@@ -155,27 +155,16 @@ impl Nemesis {
 
     pub(super) fn inject_fired(&mut self, fired: Fired, injector: &mut dyn FaultInjector) {
         let occurrence = fired.occurrence;
-        let mut fault = fired.planned.fault;
-        for target in fault.targets_mut() {
-            if let Target::Event(party) = *target {
-                *target = self.target_of(party, occurrence);
-            }
-        }
-        // The random choices of a fault depend on its time, which must not be when it was armed,
-        // because the shrinker changes that.
-        let planned = PlannedFault::new(fired.start_ns / NS_PER_MS, fired.planned.for_ms, fault);
-        let first_target = planned.fault.targets().first().copied();
-        let hit = first_target.map_or(occurrence.server, |target| self.resolve(target));
-        if !self.inject(fired.start_ns, &planned, injector) {
+        let Some(hit) = self.inject_at_parties(&fired, injector) else {
             return;
-        }
+        };
         let Trigger {
             event, delay_us, ..
         } = fired.trigger;
         let server = self.names.describe_server(occurrence.server);
         let mut cause = format!(
             "{} is triggered by `{event}` at {server}",
-            planned.fault.kind()
+            fired.planned.fault.kind()
         );
         if delay_us > 0 {
             cause += &format!(", {}.{:03} ms earlier", delay_us / 1000, delay_us % 1000);
@@ -185,13 +174,51 @@ impl Nemesis {
         disturbed.entry(event).or_default().insert(fired.serial);
     }
 
-    fn target_of(&self, party: Party, occurrence: Occurrence) -> Target {
-        let peer = occurrence.peer.filter(|id| self.is_target(*id));
-        match (party, peer) {
-            (Party::Server, _) => Target::Server(occurrence.server),
-            (Party::Peer, Some(peer)) => Target::Server(peer),
-            (Party::Peer, None) if self.leader() == occurrence.server => Target::Follower(1),
-            (Party::Peer, None) => Target::Leader,
+    /// Returns the server whose timeline explains the fault, or `None` if the fault is skipped.
+    fn inject_at_parties(
+        &mut self,
+        fired: &Fired,
+        injector: &mut dyn FaultInjector,
+    ) -> Option<u16> {
+        let occurrence = fired.occurrence;
+        let for_ms = fired.planned.for_ms;
+        let mut fault = fired.planned.fault.clone();
+        let kind = fault.kind();
+        for target in fault.targets_mut() {
+            let Target::Event(party) = *target else {
+                continue;
+            };
+            *target = match self.node_of(party, occurrence) {
+                Some(Endpoint::Server(id)) if self.is_target(id) => Target::Server(id),
+                Some(Endpoint::Client(number)) if kind == FaultKind::Pause => {
+                    let end_ns = fired.start_ns + for_ms * NS_PER_MS;
+                    self.begin_until(end_ns, &[Condition::ClientPaused(number)], injector);
+                    self.counts.inject(kind);
+                    return Some(occurrence.server);
+                }
+                Some(_) => {
+                    self.skip(kind, "the target was a client or an exempt server");
+                    return None;
+                }
+                None if self.leader() == occurrence.server => Target::Follower(1),
+                None => Target::Leader,
+            };
+        }
+        // The random choices of a fault depend on its time, which must not be when it was armed,
+        // because the shrinker changes that.
+        let planned = PlannedFault::new(fired.start_ns / NS_PER_MS, for_ms, fault);
+        let first_target = planned.fault.targets().first().copied();
+        let hit = first_target.map_or(occurrence.server, |target| self.resolve(target));
+        self.inject(fired.start_ns, &planned, injector)
+            .then_some(hit)
+    }
+
+    /// Returns `None` for a peer that the event does not name, or that is not in the cluster.
+    fn node_of(&self, party: Party, occurrence: Occurrence) -> Option<Endpoint> {
+        match (party, occurrence.peer) {
+            (Party::Server, _) => Some(Endpoint::Server(occurrence.server)),
+            (Party::Peer, Some(Endpoint::Server(id))) if !self.tracked.contains_key(&id) => None,
+            (Party::Peer, peer) => peer,
         }
     }
 }

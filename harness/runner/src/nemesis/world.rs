@@ -168,6 +168,8 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             }
             (Condition::Paused(server), true) => world.pause(self.host(server)),
             (Condition::Paused(server), false) => world.resume(self.host(server)),
+            (Condition::ClientPaused(number), true) => world.pause(self.clients[number as usize]),
+            (Condition::ClientPaused(number), false) => world.resume(self.clients[number as usize]),
             (Condition::DiskFull(server), true) => {
                 let disk = self.disk(server);
                 disk.fill(disk.used_bytes() % SPARE_BYTES_MAX);

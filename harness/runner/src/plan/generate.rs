@@ -289,6 +289,7 @@ impl PlanGenerator {
             | Fault::CorruptFiles { .. }
             | Fault::Terminate { .. }
             | Fault::Action { .. }
+            | Fault::LostReply {}
             | Fault::WallJump { .. } => 0,
             // Without a duration the corruption stays latent until it is read. With one, the server
             // is killed and reads it during recovery.
@@ -453,6 +454,7 @@ impl PlanGenerator {
             | FaultKind::Stall
             | FaultKind::SlowCpu
             | FaultKind::IoError
+            | FaultKind::LostReply
             | FaultKind::ReadError
             | FaultKind::BitRot
             | FaultKind::CorruptFiles

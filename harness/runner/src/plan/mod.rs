@@ -266,6 +266,8 @@ pub enum Fault {
     Clog { a: Target, b: Target },
     /// Breaks every connection of a server, some in the middle of a frame.
     BreakConnections { target: Target },
+    /// Drops the reply that triggers the fault, and resets its connection.
+    LostReply {},
     /// Makes the connections between two servers half-open: one end loses them, and the other is
     /// not notified.
     HalfOpen { target: Target, other: Target },
@@ -491,12 +493,13 @@ impl FaultKind {
         matches!(self, FaultKind::JournalStall | FaultKind::ZeroedAppend)
     }
 
-    /// True if the nemesis leaves the implementation of this kind to
+    /// True if the nemesis leaves this kind to an optional method of the injector, such as
     /// [`FaultInjector::inject_custom`](crate::nemesis::FaultInjector::inject_custom).
     pub fn is_custom(self) -> bool {
         match self {
             FaultKind::ReadError
             | FaultKind::IoError
+            | FaultKind::LostReply
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Action
@@ -584,6 +587,7 @@ impl Fault {
             Fault::LatencySpike { .. }
             | Fault::Clog { .. }
             | Fault::BreakConnections { .. }
+            | Fault::LostReply {}
             | Fault::HalfOpen { .. }
             | Fault::RefuseConnects { .. }
             | Fault::NameOutage { .. }
@@ -661,6 +665,7 @@ impl Fault {
             Fault::PartitionHalves { .. }
             | Fault::PartitionRing {}
             | Fault::KillAll { .. }
+            | Fault::LostReply {}
             | Fault::NameOutage { .. } => Vec::new(),
             Fault::PartitionBridge { centre } => vec![centre],
             Fault::PartitionLink { a, b, .. } | Fault::Clog { a, b } => vec![a, b],

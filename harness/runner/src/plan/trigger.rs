@@ -39,7 +39,7 @@ pub enum Party {
     /// The server at which the event has occurred.
     Server,
     /// The server with which that one was dealing. If the system names none, it is the leader, or
-    /// the leader's first follower.
+    /// the leader's first follower. It can also be a client, which only a pause affects.
     Peer,
 }
 

@@ -354,6 +354,7 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::PartitionClients { .. }
         | Fault::Clog { .. }
         | Fault::BreakConnections { .. }
+        | Fault::LostReply {}
         | Fault::HalfOpen { .. }
         | Fault::RefuseConnects { .. }
         | Fault::CorruptBytes { .. }
@@ -473,6 +474,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::Misdirect { .. }
         | Fault::LoseLog { .. }
         | Fault::ReplaceDisk { .. }
+        | Fault::LostReply {}
         | Fault::WallJump { .. } => false,
         Fault::PartitionHalves { .. }
         | Fault::PartitionRing {}

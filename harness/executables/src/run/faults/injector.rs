@@ -4,22 +4,23 @@
 use super::disruptions::{Disruption, Disruptions};
 use crate::run::aimed_cuts::{Aim, AimedCuts};
 use crate::run::crash_points::CrashPoints;
+use crate::run::events::Events;
 use crate::run::recorder::{Occasion, Recorder};
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::datagram_faults::{DatagramFault, Effect};
 use gamekeeper_linux::disk::FileCorruption;
-use gamekeeper_linux::kernel::{Machine, ReadError, SplitFault};
+use gamekeeper_linux::kernel::{Machine, ReadError, Reply, SplitFault};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
-use gamekeeper_reports::rundir::seconds;
+use gamekeeper_reports::rundir::{TraceKind, seconds};
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
 use gamekeeper_runner::plan::{
     CrashPoint, Fault, FaultKind, FileFault, Interruption, KillMode, PlannedFault,
 };
+use gamekeeper_world::World;
 use gamekeeper_world::random::fork;
-use gamekeeper_world::{HostId, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,17 +32,19 @@ fn index_of(server: u16) -> usize {
     usize::from(server) - 1
 }
 
-/// The fault policies by which the calls of a server time its planned kills.
-pub struct Triggers {
+/// The fault policies by which the calls of a server time its planned faults.
+pub struct Policies {
     pub crash_points: Rc<CrashPoints>,
     pub aimed_cuts: Rc<AimedCuts>,
+    pub events: Rc<Events>,
 }
 
-impl Triggers {
-    pub fn new(seed: u64) -> Triggers {
-        Triggers {
+impl Policies {
+    pub fn new(seed: u64) -> Policies {
+        Policies {
             crash_points: Rc::new(CrashPoints::new(seed)),
             aimed_cuts: Rc::default(),
+            events: Rc::default(),
         }
     }
 }
@@ -78,10 +81,13 @@ pub struct ActionRequest {
 pub struct Injector {
     /// The action in progress.
     pub action: Option<ActionRequest>,
+    /// The reply that has fired the latest trigger.
+    pub reply: Option<Reply>,
     pub disruptions: Disruptions,
     pub aimed_cuts: Rc<AimedCuts>,
     world: WorldFaultInjector<Servers>,
     servers: Servers,
+    clients: Vec<Rc<Machine>>,
     may_lose_power: bool,
     /// The corruptions that wait for their servers to stop.
     corruptions: BTreeMap<u16, FileCorruption>,
@@ -98,21 +104,30 @@ impl Injector {
         spec: &SystemSpec,
         world: &World,
         servers: &[Rc<Machine>],
-        clients: Vec<HostId>,
+        clients: Vec<Rc<Machine>>,
         drifts: Vec<i64>,
-        triggers: Triggers,
+        policies: Policies,
         recorder: Option<Arc<Recorder>>,
     ) -> Injector {
         let hosts = servers.iter().map(|machine| machine.host).collect();
+        let client_hosts = clients.iter().map(|machine| machine.host).collect();
         let servers = Servers {
             machines: servers.to_vec(),
-            crash_points: triggers.crash_points,
+            crash_points: policies.crash_points,
         };
         Injector {
             action: None,
+            reply: None,
             disruptions: Disruptions::default(),
-            aimed_cuts: triggers.aimed_cuts,
-            world: WorldFaultInjector::new(world.clone(), servers.clone(), hosts, clients, drifts),
+            aimed_cuts: policies.aimed_cuts,
+            world: WorldFaultInjector::new(
+                world.clone(),
+                servers.clone(),
+                hosts,
+                client_hosts,
+                drifts,
+            ),
+            clients,
             servers,
             may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
             corruptions: BTreeMap::new(),
@@ -137,6 +152,9 @@ impl Injector {
             Condition::Partitioned(from, to) => self.partition(from, to),
             Condition::Clogged(from, to) => Disruption::Partition(index_of(from), index_of(to)),
             Condition::Paused(server) => Disruption::Pause(index_of(server)),
+            Condition::ClientPaused(number) => {
+                Disruption::Pause(self.servers.machines.len() + number as usize)
+            }
             Condition::DiskStuck(server) => Disruption::StuckDisk(index_of(server)),
             _ => return,
         };
@@ -262,6 +280,11 @@ impl FaultInjector for Injector {
                     .kernel()
                     .inspect(|kernel| kernel.set_paused(on));
             }
+            Condition::ClientPaused(number) => {
+                self.world.set(condition, on);
+                let kernel = self.clients[number as usize].kernel();
+                kernel.inspect(|kernel| kernel.set_paused(on));
+            }
             _ => self.world.set(condition, on),
         }
     }
@@ -290,6 +313,31 @@ impl FaultInjector for Injector {
         if broken > 0 {
             self.record_instant(Disruption::Disconnection(index_of(server)));
         }
+    }
+
+    fn lose_reply(&mut self) -> Result<(), &'static str> {
+        let reply = self.reply.take().filter(Reply::can_arrive);
+        let reply = reply.ok_or("the connection had already ended")?;
+        let kind = &reply.kind;
+        let [sender, receiver] = [kind.sender, kind.receiver].map(|host| {
+            let mut machines = self.servers.machines.iter().chain(&self.clients);
+            machines
+                .find(|it| it.host == host)
+                .expect("only servers and clients have events")
+        });
+        let request = kind
+            .command
+            .as_ref()
+            .map_or("a request".into(), |it| format!("`{it}`"));
+        let receiver = receiver.label();
+        sender.log_as(
+            TraceKind::Fault,
+            format_args!(
+                "its reply to {request} from {receiver} is lost, and the connection is reset"
+            ),
+        );
+        reply.reset_connection();
+        Ok(())
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {

@@ -5,14 +5,16 @@ mod injector;
 mod outages;
 
 pub use disruptions::{Disruption, Disruptions};
-pub use injector::{ActionRequest, Triggers};
+pub use injector::{ActionRequest, Policies};
 pub use outages::Outage;
 
+use crate::run::events::Events;
 use crate::run::recorder::Recorder;
 use crate::run::scenario::{Settings, params};
 use crate::spec::machine::Role;
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::kernel::Machine;
+use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_runner::nemesis::{FaultCounts, Nemesis};
 use gamekeeper_runner::plan::{FaultKind, PlannedFault};
 use gamekeeper_runner::scenario::Scenario;
@@ -28,6 +30,7 @@ pub struct Faults {
     world: World,
     nemesis: Nemesis,
     injector: Injector,
+    events: Rc<Events>,
     are_in_effect: bool,
     /// The ids of all servers.
     servers: BTreeSet<u16>,
@@ -43,7 +46,7 @@ impl Faults {
         scenario: &Scenario<Settings>,
         world: World,
         machines: &[Rc<Machine>],
-        triggers: Triggers,
+        policies: Policies,
         recorder: Option<Arc<Recorder>>,
     ) -> Faults {
         let hosts: Vec<HostId> = machines.iter().map(|machine| machine.host).collect();
@@ -56,9 +59,9 @@ impl Faults {
         let clients = spec
             .machines
             .iter()
-            .zip(&hosts)
+            .zip(machines)
             .filter(|(it, _)| it.role == Role::Client);
-        let clients = Vec::from_iter(clients.map(|(_, host)| *host));
+        let clients = Vec::from_iter(clients.map(|(_, machine)| machine.clone()));
         // Exempt servers also have exact clocks.
         let targets = spec.fault_targets();
         let indices = targets.iter().map(|id| usize::from(*id) - 1);
@@ -69,7 +72,9 @@ impl Faults {
         for (index, ppm) in indices.zip(scenario.set_lagging_clocks(&world, &skewed)) {
             drifts[index] = ppm;
         }
+        policies.events.set_hosts(spec, &hosts);
         Faults {
+            events: policies.events.clone(),
             nemesis: Nemesis::idle(scenario, &params(scenario), clients.len() as u32)
                 .with_targets(targets)
                 .with_names(spec.names.clone()),
@@ -79,7 +84,7 @@ impl Faults {
                 &machines[..servers.len()],
                 clients,
                 drifts,
-                triggers,
+                policies,
                 recorder,
             ),
             world,
@@ -126,8 +131,24 @@ impl Faults {
     }
 
     /// Schedules a plan whose times are relative to `start_ns`.
-    pub fn schedule(&mut self, plan: &[PlannedFault], start_ns: u64) {
-        self.nemesis.schedule_plan(plan, start_ns);
+    pub fn schedule(&mut self, scenario: &Scenario<Settings>, start_ns: u64) {
+        self.nemesis.schedule_plan(&scenario.plan, start_ns);
+        self.events.arm(scenario, start_ns);
+    }
+
+    /// Begins the faults whose triggers have just fired, or schedules them if they have a delay.
+    pub fn inject_fired(&mut self) {
+        for due in self.events.take_due() {
+            self.injector.reply = due.reply;
+            self.nemesis.schedule_fired(due.fired);
+            self.nemesis.step(self.world.now_ns(), &mut self.injector);
+        }
+    }
+
+    /// Reports what has become of the faults and their triggers.
+    pub fn add_to(&self, outcome: &mut Outcome) {
+        self.counts().add_to(outcome);
+        self.events.add_to(outcome);
     }
 
     /// When [`Self::advance`] next has something to do.

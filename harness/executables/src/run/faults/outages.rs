@@ -33,7 +33,7 @@ impl Impact {
         }
     }
 
-    /// Returns `None` for a fault that only waits for an occasion to kill.
+    /// Returns `None` for a fault that only waits for an occasion to kill, or that loses no message.
     /// `action_ends_ns` yields the ends of the operator actions from this fault on.
     pub(super) fn new(
         injected: &Injected,
@@ -44,7 +44,10 @@ impl Impact {
         let mut servers = BTreeSet::from_iter(injected.servers.iter().copied());
         let mut is_total = false;
         match injected.fault {
-            Fault::KillAt { .. } | Fault::JournalStall { .. } | Fault::ZeroedAppend { .. } => {
+            Fault::KillAt { .. }
+            | Fault::JournalStall { .. }
+            | Fault::ZeroedAppend { .. }
+            | Fault::SplitWrites { .. } => {
                 return None;
             }
             Fault::Kill { .. } | Fault::Pause { .. } | Fault::Depose { keeps: 0, .. } => {

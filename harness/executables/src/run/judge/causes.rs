@@ -67,7 +67,8 @@ impl Circumstances<'_> {
         };
         recent.iter().any(|disruption| match *disruption {
             Disruption::Partition(from, to) => matters(from, to) || matters(to, from),
-            Disruption::Pause(index) | Disruption::Disconnection(index) => is_own_or_peer(index),
+            Disruption::Pause(index) => index == own || self.has_peer(own, index),
+            Disruption::Disconnection(index) => is_own_or_peer(index),
             Disruption::Downtime(index) => index != own && self.has_peer(own, index),
             Disruption::StuckDisk(_) => false,
         })

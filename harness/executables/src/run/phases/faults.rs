@@ -102,7 +102,7 @@ impl<'c, 'a> FaultPhase<'c, 'a> {
         let faults_ns = self.setup_ns + phases.warmup_ms * NS_PER_MS;
         self.conductor
             .faults
-            .schedule(&self.conductor.scenario.plan, faults_ns);
+            .schedule(self.conductor.scenario, faults_ns);
         self.run_until(faults_ns).await?;
         self.conductor
             .faults

@@ -181,7 +181,7 @@ fn conclude(conductor: Conductor, checked: Checked) -> Finished {
     let mut run = Run::new(scenario.seed);
     conductor.roles.add_to(&mut run);
     let outcome = &mut run.outcome;
-    conductor.faults.counts().add_to(outcome);
+    conductor.faults.add_to(outcome);
     test::describe_schedule(&supervisor[0].machine, outcome);
     let history =
         conductor

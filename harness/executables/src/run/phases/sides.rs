@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 /// The two sides of an outage.
 pub(super) struct Sides {
-    /// The servers of the outage, and the clients that are partitioned along with them.
+    /// The servers of the outage, and the clients that are paused, or partitioned along with them.
     pub(super) minority: BTreeSet<Ipv4Addr>,
     /// All other servers, including those that do not vote.
     majority: BTreeSet<Ipv4Addr>,
@@ -27,12 +27,19 @@ impl Sides {
                 .iter()
                 .all(|it| current.contains(&Disruption::Partition(member.index, it.index)))
         };
+        let was_paused = |member: &Member| {
+            let mut recent = conductor
+                .faults
+                .disruptions()
+                .since(outage.during_ns.start + 1);
+            !member.is_server() && recent.any(|it| it == Disruption::Pause(member.index))
+        };
         let members = conductor.members().iter();
         let labels = members
             .clone()
             .filter(|it| is_out(it))
             .map(|it| it.machine.label());
-        let minority = members.filter(|it| is_out(it) || is_partitioned(it));
+        let minority = members.filter(|it| is_out(it) || is_partitioned(it) || was_paused(it));
         Sides {
             minority: minority.map(|it| it.machine.ip).collect(),
             majority: majority.iter().map(|it| it.machine.ip).collect(),

@@ -7,6 +7,7 @@ mod corruption;
 mod disks;
 mod outages;
 mod races;
+mod replies;
 mod restarts;
 pub mod schedule;
 mod splits;
@@ -16,14 +17,16 @@ pub mod variation;
 
 pub use outages::sample_minority_outage;
 pub use races::shrink_stalls;
+pub use replies::shrink_replies;
 
+use crate::run::events::EventKind;
 use crate::run::scenario::{Settings, params};
 use crate::spec::faults::{DATAGRAM_FAULTS, KILL_MODES, Theme};
 use crate::spec::system::SystemSpec;
 use gamekeeper_runner::plan::{
-    CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, generate,
+    CrashPoint, Family, Fault, FaultKind, KillMode, PlannedFault, Target, Trigger, generate,
 };
-use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario};
+use gamekeeper_runner::scenario::{INTENSITY_NORMAL, MS_MAX, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// The warm-up of a run whose faults begin while the servers bootstrap.
@@ -40,6 +43,7 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
         scenario.settings.theme,
         Theme::Mixed | Theme::Durability | Theme::RarePaths | Theme::Restarts
     ) && fork(scenario.seed, "early faults").chance(NO_WARMUP_PERMILLE);
+    let extension_ms = replies::extension_ms(scenario, spec);
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(timeouts::phase_ms(spec)),
@@ -48,6 +52,7 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
         }
         _ => {}
     }
+    phases.faults_ms = MS_MAX.min(phases.faults_ms + extension_ms);
     if restarts_early || begins_early {
         phases.faults_ms += phases.warmup_ms - NO_WARMUP_MS;
         phases.warmup_ms = NO_WARMUP_MS;
@@ -60,6 +65,16 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
     {
         return Vec::new();
     }
+    let mut themed = scenario.clone();
+    themed.phases.faults_ms = replies::theme_end_ms(scenario, spec);
+    let mut plan = generate_theme(&themed, spec);
+    plan.extend(replies::generate(scenario, spec));
+    plan.sort_by_key(|planned| planned.at_ms);
+    plan
+}
+
+/// Generates all faults except those that wait for a reply.
+fn generate_theme(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<PlannedFault> {
     let rng = fork(scenario.seed, "executables");
     let mut planner = Planner {
         scenario,
@@ -97,7 +112,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
     turns::generate(&mut planner);
     splits::generate(&mut planner);
     aimed::power_cuts(&mut planner);
-    planner.plan.sort_by_key(|planned| planned.at_ms);
+    planner.await_datagrams();
     planner.plan
 }
 
@@ -120,6 +135,15 @@ impl Planner<'_> {
                 for_ms.min(self.end_ms() - at_ms),
                 fault,
             ));
+        }
+    }
+
+    /// Like [`Self::add`], for a fault that waits for an event from `at_ms` on.
+    fn add_triggered(&mut self, at_ms: u64, for_ms: u64, fault: Fault, trigger: Trigger) {
+        let index = self.plan.len();
+        self.add(at_ms, for_ms, fault);
+        if let Some(added) = self.plan.get_mut(index) {
+            added.trigger = Some(trigger);
         }
     }
 
@@ -249,6 +273,19 @@ impl Planner<'_> {
                 let for_ms = self.rng.range(self.end_ms().div_ceil(4), self.end_ms());
                 let fault = self.sample(kind).fault;
                 self.add(at_ms, for_ms, fault);
+            }
+        }
+    }
+
+    /// Makes the faults of datagrams wait for one, because only the run shows whether UDP is used.
+    fn await_datagrams(&mut self) {
+        for planned in &mut self.plan {
+            if DATAGRAM_FAULTS.contains(&planned.fault.kind()) {
+                let mut trigger = Trigger::on(EventKind::Datagram);
+                if let [Target::Server(id)] = planned.fault.targets()[..] {
+                    trigger.server = Some(id);
+                }
+                planned.trigger = Some(trigger);
             }
         }
     }

@@ -18,7 +18,7 @@ const ROUND_SEEDS: u64 = 16;
 /// The clock faults share one turn. It comes twice per round, because a clock can jump either way.
 const CLOCK_FAULTS: [FaultKind; 2] = [FaultKind::WallJump, FaultKind::Drift];
 /// The themes with few kills. A restart discards the timers and leases that a clock has upset.
-const QUIET_THEMES: &[Theme] = &[Theme::Races, Theme::Timeouts, Theme::Network];
+pub(super) const QUIET_THEMES: &[Theme] = &[Theme::Races, Theme::Timeouts, Theme::Network];
 /// A fault takes at most one of this many parts of the phase, which leaves time for the theme.
 const PHASE_PARTS: u64 = 8;
 /// The number of start times among which the best is chosen.
@@ -36,6 +36,8 @@ fn themes_for(kind: FaultKind, spec: &SystemSpec) -> &'static [Theme] {
         | FaultKind::JournalStall
         | FaultKind::ZeroedAppend
         | FaultKind::SplitWrites => &[],
+        // It needs a trigger, and about half of the seeds have some.
+        FaultKind::LostReply => &[],
         // In `mixed`, a second server could lose its data to `replace-disk`.
         FaultKind::BitRot => &[Theme::DiskErrors],
         // Many servers exit on these, which would end the run before an outage shows its effect.

@@ -40,6 +40,7 @@ impl Class {
                 LatencySpike,
                 Clog,
                 BreakConnections,
+                LostReply,
                 HalfOpen,
                 RefuseConnects,
                 DropDatagrams,
@@ -136,6 +137,9 @@ pub(super) fn restrict(
         let excluded = excluded_classes(service)?;
         // A value in `x-sim` overrides the label.
         match service.extension.faults {
+            None if service.role == Role::Client && excluded.contains(&Class::Pause) => {
+                service.nodes.iter_mut().for_each(|it| it.is_exempt = true);
+            }
             _ if service.role != Role::Server => {}
             None => targets.push((service, excluded)),
             Some(true) => targets.push((service, BTreeSet::new())),

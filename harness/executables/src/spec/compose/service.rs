@@ -63,8 +63,9 @@ pub(super) fn create_nodes(
 
 fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
     let role = service.role;
-    let has_server_keys =
-        service.extension.faults.is_some() || node.leader.is_some() || node.stops_after.is_some();
+    let has_server_keys = service.extension.faults.is_some() && role != Role::Client
+        || node.leader.is_some()
+        || node.stops_after.is_some();
     let hostname = service.spec.hostname.as_deref().unwrap_or_default();
     let is_script = matches!(node.health, Some(Command::Shell(_)));
     let has_shell = node
@@ -80,7 +81,7 @@ fn check_node(node: &MachineSpec, service: &Service) -> Result<()> {
     } else if is_script && !has_shell {
         Err("the image has no /bin/sh; write the health check as [CMD, PROGRAM, ARGUMENT…]".into())
     } else if has_server_keys && role != Role::Server {
-        Err("`x-sim`: `faults`, `leader` and `stops_after` apply only to servers".into())
+        Err("`x-sim`: `leader` and `stops_after` apply only to servers, and `faults` also to clients".into())
     } else if node.wait && role != Role::Client {
         Err("`x-sim`: `wait` applies only to clients".into())
     } else if let Err(error) = node.leader_pattern() {
