@@ -15,6 +15,7 @@
 #
 #   # Expected: valid             or `invalid: TEXT`, where TEXT occurs in the result of an invalid run
 #   # Weekly seeds: N            sweep at most N seeds, unless an expected violation needs more
+#   # Found within: N             a sweep from seed 0 must find the violation in N seeds
 #   # Scenario: FILE              sweep with this scenario file; the path is relative to the system file
 #   # Debian packages: NAME…      installed if they are missing, which needs root and apt-get
 #   # Systems: NAME…              unpacked into target/systems by ci/steps/install-systems.sh
@@ -56,8 +57,10 @@ done
 for file in "${files[@]}"; do
     [[ $(field "$file" Expected) =~ ^(valid|invalid:\ [^[:cntrl:]]+)$ ]] ||
         reject "$file needs one line \`# Expected: valid\` or \`# Expected: invalid: TEXT\`"
-    [[ $(field "$file" "Weekly seeds") =~ ^([1-9][0-9]*)?$ ]] ||
-        reject "$file: \`# Weekly seeds:\` must be followed by a positive number"
+    for name in "Weekly seeds" "Found within"; do
+        [[ $(field "$file" "$name") =~ ^([1-9][0-9]*)?$ ]] ||
+            reject "$file: \`# $name:\` must be followed by a positive number"
+    done
     field "$file" Systems | xargs -r ci/steps/install-systems.sh
     field "$file" "Debian packages" | xargs -r ci/steps/install-packages.sh
 done
@@ -106,18 +109,21 @@ is_deterministic() {
 
 # FILE SEEDS DIRECTORY: continues the sweep, and succeeds if it has the expected result.
 meets_expectation() {
-    local expected seeds=$2 summary findings
+    local expected within seeds=$2 summary findings
     expected=$(field "$1" Expected)
     if [ "$expected" = valid ]; then
         sweep "$@" --resume
         return
     fi
+    within=$(field "$1" "Found within")
+    [[ -n $within && $first = 0 ]] || within=$searched_max
     # Neither the exit code nor --stop-at-first can tell the expected violation from another one.
     while :; do
         summary=$(sweep "$1" "$seeds" "$3" --resume) || [ $? -ne 2 ] || return 1
         findings=$(grep -F '"verdict":"invalid"' "$3/results.jsonl" | grep -cF -- "${expected#invalid: }")
-        [[ $findings = 0 && $seeds -lt $searched_max ]] || break
+        [[ $findings = 0 && $seeds -lt $within ]] || break
         seeds=$((seeds + $(nproc)))
+        seeds=$((seeds < within ? seeds : within))
     done
     echo "$summary"
     echo "$1: $findings of $seeds seeds have the expected violation"

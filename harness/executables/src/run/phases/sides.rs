@@ -28,10 +28,7 @@ impl Sides {
                 .all(|it| current.contains(&Disruption::Partition(member.index, it.index)))
         };
         let was_paused = |member: &Member| {
-            let mut recent = conductor
-                .faults
-                .disruptions()
-                .since(outage.during_ns.start + 1);
+            let mut recent = conductor.faults.disruptions().since(outage.during_ns.start);
             !member.is_server() && recent.any(|it| it == Disruption::Pause(member.index))
         };
         let members = conductor.members().iter();
