@@ -344,7 +344,7 @@ impl System for Executables {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["minority_outage"];
+    const ADDED_KEYS: &[&str] = &["minority_outage", "pauses_interrupt"];
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.spec.settings.iter().map(|(name, values)| {

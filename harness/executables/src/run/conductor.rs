@@ -265,7 +265,8 @@ impl<'a> Conductor<'a> {
         if !printed.operations.is_empty() {
             let member = &self.supervisor[index];
             let recorded = self.judge.history().len();
-            self.judge.record_operations(member, printed.operations)?;
+            self.judge
+                .record_operations(member, printed.operations, self.supervisor.members())?;
             // For the crash point `AfterUnsyncedMessage`, printing an invocation or a completion
             // counts as sending a message, even if nothing crosses the network.
             member.machine.note_message_sent();

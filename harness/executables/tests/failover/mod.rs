@@ -42,7 +42,8 @@ fn cluster(name: &str, keys: &str, serve: &str, ask: &str) -> Option<Executables
         count = 4
         leader = 'server 2'
         command = "echo server {{id}}; exec ./failover-node serve {serve}"
-        {IDLE}
+        [[server]]
+        command = "exec ./failover-node serve {SOUND}"
         [[client]]
         command = "exec ./failover-node ask {ask}""#
     );
@@ -115,8 +116,14 @@ fn majority_must_answer_each_kind() {
 }
 
 #[test]
+fn answer_of_the_minority_is_not_credited_to_an_unrelated_server() {
+    let broken = cluster("unrelated", VOTERS, NEEDS_LEADER, "123 123 5");
+    expect(&broken, &scripted("isolate"), "answered no read within");
+}
+
+#[test]
 fn requests_to_the_minority_prove_nothing() {
-    for ask in ["2 2", "123 2"] {
+    for ask in ["2 2", "123 2", "2 2 5"] {
         let pinned = cluster("pinned", VOTERS, SOUND, ask);
         expect(&pinned, &after_recovery("crash"), "skipped: unknown");
     }
@@ -129,6 +136,7 @@ fn promise_needs_an_intact_majority_and_a_long_outage() {
         fault("kill", 4, 6000),
         fault("kill", 5, 6000),
         fault("stuck-disk", 1, 1000),
+        "{ at_ms = 0, for_ms = 500, trigger.event = 'received reply', fault = { kind = 'pause', target = 'event peer' } },".into(),
     ] {
         expect(
             &broken,

@@ -1,5 +1,5 @@
 // `node serve READERS WRITERS` answers a read or a write if it reaches all servers in that list, such as "12".
-// `node ask READ_AT WRITE_AT` sends reads and writes to the servers in these lists in turn.
+// `node ask READ_AT WRITE_AT [OTHER]` sends reads and writes to the servers in these lists in turn, and pings OTHER after each.
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -49,6 +49,8 @@ int main(int argc, char **argv) {
         char *f = turn % 2 ? "write" : "read";
         char *servers = argv[2 + turn % 2];
         dprintf(1, line, "invoke", f);
-        dprintf(1, line, ask(servers[turn / 2 % strlen(servers)], *f, 300) ? "ok" : "fail", f);
+        int is_ok = ask(servers[turn / 2 % strlen(servers)], *f, 300);
+        if (argc > 4) ask(*argv[4], 'p', 100);
+        dprintf(1, line, is_ok ? "ok" : "fail", f);
     }
 }

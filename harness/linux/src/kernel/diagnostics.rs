@@ -38,8 +38,8 @@ pub struct ConnectionHistory {
     pub peers: BTreeSet<Ipv4Addr>,
     /// When this machine last sent data or a connection request to each other one.
     pub addressed_ns: BTreeMap<Ipv4Addr, u64>,
-    /// The machine from which data has arrived last.
-    pub last_sender: Option<Ipv4Addr>,
+    /// When data last arrived from each other machine.
+    pub received_ns: BTreeMap<Ipv4Addr, u64>,
     /// The times at which a connection to another machine was refused or reset or timed out, and at
     /// which a process learned of that.
     pub failures_ns: Vec<u64>,

@@ -388,7 +388,7 @@ impl Machine {
             let connections = &mut self.diagnostics.borrow_mut().connections;
             match direction {
                 Direction::Sent => _ = connections.addressed_ns.insert(peer.ip, self.true_ns()),
-                Direction::Received => connections.last_sender = Some(peer.ip),
+                Direction::Received => _ = connections.received_ns.insert(peer.ip, self.true_ns()),
             }
         }
     }

@@ -1,5 +1,7 @@
 //! A record of the faults that a process can notice only by a timeout, so that its kernel sees no error.
 
+use std::ops::Range;
+
 /// A fault, with the indices of the machines that it affects.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Disruption {
@@ -43,6 +45,14 @@ impl Disruptions {
         periods
             .filter(move |it| it.ended_ns.is_none_or(|ns| ns > since_ns))
             .map(|it| it.disruption)
+    }
+
+    /// The periods in which a machine with the index `first` or a higher one was paused.
+    pub(super) fn pauses_ns(&self, first: usize) -> impl Iterator<Item = Range<u64>> {
+        self.0
+            .iter()
+            .filter(move |it| matches!(it.disruption, Disruption::Pause(index) if index >= first))
+            .map(|it| it.began_ns..it.ended_ns.unwrap_or(u64::MAX))
     }
 
     /// The time since `since_ns` in which neither a pause nor a stuck disk has stalled a machine.

@@ -118,7 +118,12 @@ impl Faults {
         let mut action_ends_ns = self.action_ends_ns.iter().copied();
         let injected = self.nemesis.injected().iter();
         let planned = injected.filter_map(|it| Impact::new(it, &self.servers, &mut action_ends_ns));
-        let impacts = planned.chain(self.aimed_kills.iter().cloned());
+        // The clients follow the servers in the order of the machines.
+        let pauses_ns = self.disruptions().pauses_ns(self.servers.len());
+        let pauses = pauses_ns.map(|it| Impact::of_client_pause(&self.servers, it));
+        let impacts = planned
+            .chain(pauses)
+            .chain(self.aimed_kills.iter().cloned());
         outages::find(&Vec::from_iter(impacts), voters)
     }
 

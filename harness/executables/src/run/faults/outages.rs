@@ -33,7 +33,16 @@ impl Impact {
         }
     }
 
-    /// Returns `None` for a fault that only waits for an occasion to kill, or that loses no message.
+    /// A paused client may hold a lock on any server.
+    pub(super) fn of_client_pause(all: &BTreeSet<u16>, during_ns: Range<u64>) -> Impact {
+        Impact {
+            servers: all.clone(),
+            is_total: false,
+            during_ns,
+        }
+    }
+
+    /// Returns `None` for a fault that only waits for an occasion to kill, or that loses at most one message.
     /// `action_ends_ns` yields the ends of the operator actions from this fault on.
     pub(super) fn new(
         injected: &Injected,
@@ -47,7 +56,8 @@ impl Impact {
             Fault::KillAt { .. }
             | Fault::JournalStall { .. }
             | Fault::ZeroedAppend { .. }
-            | Fault::SplitWrites { .. } => {
+            | Fault::SplitWrites { .. }
+            | Fault::LostReply {} => {
                 return None;
             }
             Fault::Kill { .. } | Fault::Pause { .. } | Fault::Depose { keeps: 0, .. } => {

@@ -100,16 +100,21 @@ impl<'a> Judge<'a> {
     }
 
     /// Adds the operations of one write to the history. Fails if they are malformed.
-    pub fn record_operations(&mut self, member: &Member, lines: Vec<OperationLine>) -> Checked {
+    pub fn record_operations(
+        &mut self,
+        member: &Member,
+        lines: Vec<OperationLine>,
+        members: &[Member],
+    ) -> Checked {
         let machine = &member.machine;
-        let traffic = self.recent_traffic(member);
+        let traffic = self.recent_traffic(member, members);
         self.history.answers_mut().attribute(&machine.name, traffic);
         self.history
             .record(&machine.name, machine.starts(), member.now_ns(), lines)
     }
 
     /// The traffic of a machine since its last line in the history. A server serves its own operations.
-    fn recent_traffic(&self, member: &Member) -> Traffic {
+    fn recent_traffic(&self, member: &Member, members: &[Member]) -> Traffic {
         let machine = &member.machine;
         if member.is_server() {
             return Traffic {
@@ -123,11 +128,21 @@ impl<'a> Judge<'a> {
             .map_or(0, |it| it.printed_ns);
         let connections = &machine.diagnostics().connections;
         let addressed = connections.addressed_ns.iter();
+        let is_voter = |ip| {
+            members.iter().any(|it| {
+                it.machine.ip == ip && it.is_server() && self.spec.voters.contains(&it.server_id())
+            })
+        };
+        // A client that hears from a voter uses no proxy, so later data from another server is unrelated.
+        let last_sender = connections
+            .received_ns
+            .iter()
+            .max_by_key(|&(&ip, &at_ns)| (at_ns >= since_ns && is_voter(ip), at_ns));
         Traffic {
             addressed: addressed
                 .filter_map(|(ip, at_ns)| (*at_ns >= since_ns).then_some(*ip))
                 .collect(),
-            last_sender: connections.last_sender,
+            last_sender: last_sender.map(|(ip, _)| *ip),
         }
     }
 

@@ -23,6 +23,8 @@ pub(super) const POLL_NS: u64 = NS_PER_S;
 /// The number of refusals of a kind that one examination judges, because each needs a search.
 const REFUSALS_MAX: usize = 32;
 
+const SIDE_TRAFFIC: &str = "any traffic to the majority counts as a request, so check that the client sends it more than heartbeats";
+
 /// The recovery check for one end of the faults, or for one outage of a minority.
 pub(super) struct Liveness {
     scope: Scope,
@@ -433,6 +435,7 @@ impl Liveness {
             );
         }
         let property = if self.sides.is_some() {
+            records.push(SIDE_TRAFFIC.to_owned().into());
             FAILOVER
         } else {
             RECOVERY

@@ -18,6 +18,7 @@ use crate::run::scenario::Settings;
 use crate::spec::command::Command;
 use crate::spec::image::install_text;
 use crate::spec::machine::Role;
+use crate::spec::stops::StopCause;
 use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::scenario::Scenario;
@@ -253,7 +254,13 @@ impl Supervisor {
             return Reaction::AwaitOperator;
         }
         let exits = member.exits;
-        let exits_max = if member.spec.has_restart_policy() {
+        let awaits_peers = member
+            .spec
+            .stops_after
+            .iter()
+            .flatten()
+            .any(|it| *it == StopCause::ConnectionFailure);
+        let exits_max = if member.spec.has_restart_policy() || awaits_peers {
             PATIENT_EXITS_MAX
         } else {
             EXITS_MAX
