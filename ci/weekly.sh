@@ -4,7 +4,7 @@
 #
 #   ci/weekly.sh                 everything, which takes many hours
 #   ci/weekly.sh fuzz …          only these parts
-#   ci/weekly.sh server …        all parts of a subject: simulator, server, harness or packages
+#   ci/weekly.sh server …        all parts of a subject: simulator, server, exec or packages
 #   ci/weekly.sh --list          describe the parts, by subject
 #   ci/weekly.sh --summary DIR   combine each report.txt under DIR; a part without a report fails
 #
@@ -13,8 +13,8 @@
 #   SHARD=0/4 ci/weekly.sh           run the first quarter of each part that --list calls sharded
 #   REPORTS=runs/mine ci/weekly.sh   write failures and reports here (default: runs/week-DATE)
 #
-# ci/SUBJECT/parts.sh defines the parts, and .github/workflows/weekly.yml schedules them. A part builds
-# and installs what it needs, with rustup, apt-get and micromamba. Most parts therefore need root.
+# ci/SUBJECT/parts.sh and exec/ci/parts.sh define the parts, and .github/workflows/weekly.yml schedules them.
+# A part builds and installs what it needs, with rustup, apt-get and micromamba. Most parts therefore need root.
 #
 # Writes report.txt, which has the result and the duration of each step, and the measured figures.
 # Exit code: 1 if a part failed, 2 for a usage error, and 0 otherwise.
@@ -22,7 +22,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-subjects=(simulator server harness packages)
+subjects=(simulator server exec packages)
 declare -A parts_of descriptions
 
 # Each day has its own range of 100,000 seeds.
@@ -129,8 +129,10 @@ summarise() {
 }
 
 for subject in "${subjects[@]}"; do
+    definitions=ci/$subject/parts.sh
+    [ "$subject" != exec ] || definitions=exec/ci/parts.sh
     # shellcheck source=/dev/null
-    source "ci/$subject/parts.sh"
+    source "$definitions"
 done
 
 case $* in

@@ -223,9 +223,9 @@ install_harness() {
     [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
     install -D -t "$1" "$binary"
   done
-  install -t "$1" packaging/harness/sim-ci
-  install -D -m 644 -t "$2" packaging/harness/README.txt CHANGELOG.md
-  git ls-files docs examples packaging/harness/sweep.yml .github/actions/sweep |
+  install -t "$1" exec/packaging/sim-ci
+  install -D -m 644 -t "$2" exec/packaging/README.txt CHANGELOG.md
+  git ls-files docs exec/examples exec/packaging/sweep.yml .github/actions/sweep |
     while read -r file; do
       install -D -m "$([ -x "$file" ] && echo 755 || echo 644)" "$file" "$2/$file"
     done
@@ -263,7 +263,7 @@ step_harness() {
   step_harness-deb
 }
 
-step_harness-image() { build_image packaging/harness/Dockerfile "$repository-harness"; }
+step_harness-image() { build_image exec/packaging/Dockerfile "$repository-harness"; }
 
 step_harness-push() { "${ENGINE:-docker}" push "$repository-harness:$version"; }
 

@@ -46,8 +46,8 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: packaging/release.sh check harness
       - run: ci/steps/install-packages.sh redis-server python3-redis
-      - run: ci/packages/harness.sh target/artifacts
-      - run: dpkg -i target/artifacts/*.deb && ci/packages/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness
+      - run: exec/ci/packages.sh target/artifacts
+      - run: dpkg -i target/artifacts/*.deb && exec/ci/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness
       - uses: actions/upload-artifact@v7
         with:
           name: artifacts-harness

@@ -101,9 +101,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95
-      - run: RUSTFLAGS='--cfg madsim' cargo install --locked --path harness/executables
+      - run: RUSTFLAGS='--cfg madsim' cargo install --locked --path exec/executables
       - uses: ./.github/actions/sweep
-        with: { mode: shard, system: examples/counter/sync.toml, binary: sim-exec }
+        with: { mode: shard, system: exec/examples/counter/sync.toml, binary: sim-exec }
       - run: rm -r "$RUNNER_TEMP/gamekeeper"
       - uses: ./.github/actions/sweep
         with: { mode: merge, binary: sim-exec }

@@ -3,7 +3,7 @@
 # and prints the output directory. Needs root.
 #
 #   ci/packages/image.sh [DIR]             the server; DIR contains its binaries (default: the release build)
-#   ci/packages/image.sh --harness [DIR]   the harness, with the example of counter.Dockerfile
+#   ci/packages/image.sh --harness [DIR]   the harness, with the example of exec/ci/counter.Dockerfile
 #
 # The output for the server is gamekeeper.tar (the image localhost/gamekeeper:test), root/ (its files) and
 # config.json. For the harness it is counter.tar (localhost/counter:test). MIRROR selects a Debian mirror.
@@ -35,8 +35,8 @@ build() {
 build_harness() {
     rm -rf "${out:?}"/{binaries,counter.tar}
     install -D -s -t "$out/binaries" "$binaries"/{sim-exec,histcheck}
-    build -f packaging/harness/Dockerfile -t gamekeeper-harness:test
-    build -f ci/packages/counter.Dockerfile -t counter
+    build -f exec/packaging/Dockerfile -t gamekeeper-harness:test
+    build -f exec/ci/counter.Dockerfile -t counter
     buildah push -q counter "docker-archive:$out/counter.tar:localhost/counter:test"
 }
 

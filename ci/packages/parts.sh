@@ -25,13 +25,13 @@ part job "Run a sweep as a Kubernetes Job, and delete one of its pods"
 run_job() {
     install_packages jq
     # With fewer seeds, the pod could finish before it is deleted.
-    SEEDS=$(scaled 200 80) step job ci/packages/with-cluster.sh counter ci/packages/job.sh "$reports/job-kept"
+    SEEDS=$(scaled 200 80) step job ci/packages/with-cluster.sh counter exec/ci/job.sh "$reports/job-kept"
 }
 
 part tutorial "Test the harness's packages, its tutorial and the script of its GitHub Action"
 run_tutorial() {
     install_packages redis-server python3-redis
-    step tutorial ci/packages/harness.sh
+    step tutorial exec/ci/packages.sh
 }
 
 part alerts "Test the alert rules, and check the copy that the Helm chart installs"

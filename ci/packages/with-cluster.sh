@@ -2,7 +2,7 @@
 # Runs a command with kubectl and helm, on a Kubernetes cluster that has an image of this checkout.
 #
 #   ci/packages/with-cluster.sh gamekeeper COMMAND…   with the server, localhost/gamekeeper:test
-#   ci/packages/with-cluster.sh counter COMMAND…      with counter.Dockerfile, localhost/counter:test
+#   ci/packages/with-cluster.sh counter COMMAND…      with exec/ci/counter.Dockerfile, localhost/counter:test
 #
 # If KUBECONFIG is set, the command uses that cluster, into which you must load the image. Otherwise this
 # script builds the image and starts a temporary cluster: with kind if a Docker engine is running, or
@@ -27,8 +27,8 @@ build_with_docker() {
         "${build[@]}" -f packaging/Dockerfile -t localhost/gamekeeper:test .
     else
         install -D -t "$state/binaries" "$binaries"/{sim-exec,histcheck}
-        "${build[@]}" -f packaging/harness/Dockerfile -t localhost/gamekeeper-harness:test .
-        docker build -f ci/packages/counter.Dockerfile -t localhost/counter:test .
+        "${build[@]}" -f exec/packaging/Dockerfile -t localhost/gamekeeper-harness:test .
+        docker build -f exec/ci/counter.Dockerfile -t localhost/counter:test .
     fi
 }
 

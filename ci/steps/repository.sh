@@ -8,7 +8,7 @@ PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
 
 mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
-lychee --offline --include-fragments --no-progress ./*.md {ci,examples,examples/clusters,examples/compose,examples/libraries,examples/stores,harness,scenarios}/README.md 'docs/**/*.md'
+lychee --offline --include-fragments --no-progress ./*.md {ci,exec/examples{,/clusters,/compose,/libraries,/stores},harness,scenarios}/README.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
 scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/weekly.yml | uniq | xargs -n 1 | sort)
 diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" || {
@@ -16,8 +16,8 @@ diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" |
     exit 1
 }
 shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
-shellcheck ci/{nightly,weekly,clean-root,steps/commit-before}.sh ci/*/parts.sh
-shellcheck packaging/harness/sim-ci .github/actions/sweep/action.sh ci/packages/*.sh
+shellcheck ci/{nightly,weekly,clean-root,steps/commit-before}.sh ci/*/parts.sh exec/ci/parts.sh
+shellcheck exec/packaging/sim-ci .github/actions/sweep/action.sh ci/packages/*.sh exec/ci/{job,packages,tutorial}.sh
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null

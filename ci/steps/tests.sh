@@ -48,8 +48,8 @@ case $* in
 esac
 
 # The tests in the excluded files are programs for sim-exec to run.
-sources=('*.rs' ':!ci' ':!examples' ':!harness/executables/tests/schedules/counter.rs')
-[ "$(uname -sm)" = "Linux x86_64" ] || sources+=(':!harness/'{executables,linux,tracee})
+sources=('*.rs' ':!ci' ':!exec/ci' ':!exec/examples' ':!exec/executables/tests/schedules/counter.rs')
+[ "$(uname -sm)" = "Linux x86_64" ] || sources+=(':!exec')
 
 log=$(mktemp)
 trap 'rm "$log"' EXIT

@@ -2,7 +2,7 @@
 # Installs sim-exec, sweeps and merges. action.yml passes its inputs as variables.
 set -euo pipefail
 repository=$(realpath "$(dirname "$0")/../../..")
-sim_ci=$repository/packaging/harness/sim-ci
+sim_ci=$repository/exec/packaging/sim-ci
 out=$RUNNER_TEMP/gamekeeper/$NAME
 
 fail() {

@@ -10,7 +10,7 @@ use std::process::Command;
 /// The top-level directories, from the bottom layer to the top layer.
 const LAYERS: [&str; 13] = [
     "support", "runtime", "protocol", "core", "client", "server", "reports", "harness", "checker",
-    "sim", "cli", "bench", "examples",
+    "sim", "cli", "bench", "exec",
 ];
 
 /// The layers of `sim/src`, from the bottom. Its other modules are above all of them.
@@ -122,10 +122,10 @@ fn simulator_of_executables_depends_on_no_zookeeper_crate() {
         "reports",
         "harness/world",
         "harness/runner",
-        "harness/tracee",
-        "harness/linux",
+        "exec/tracee",
+        "exec/linux",
     ];
-    Workspace::read().assert_uses_only("harness/executables", &general);
+    Workspace::read().assert_uses_only("exec/executables", &general);
 }
 
 #[test]
@@ -135,24 +135,24 @@ fn model_of_linux_does_not_depend_on_the_runner() {
         "runtime",
         "reports",
         "harness/world",
-        "harness/tracee",
+        "exec/tracee",
     ];
-    Workspace::read().assert_uses_only("harness/linux", &below);
+    Workspace::read().assert_uses_only("exec/linux", &below);
 }
 
 #[test]
 fn only_the_simulator_of_executables_compiles_ptrace_code() {
     for (user, dependencies) in &Workspace::read().0 {
-        assert!(!dependencies.contains("harness/executables"), "{user}");
-        let is_used = dependencies.contains("harness/tracee");
-        let users = ["harness/linux", "harness/executables"];
+        assert!(!dependencies.contains("exec/executables"), "{user}");
+        let is_used = dependencies.contains("exec/tracee");
+        let users = ["exec/linux", "exec/executables"];
         assert_eq!(is_used, users.contains(&user.as_str()), "{user}");
     }
 }
 
 #[test]
 fn examples_depend_on_no_crate_of_the_workspace() {
-    Workspace::read().assert_uses_only("examples", &[]);
+    Workspace::read().assert_uses_only("exec/examples", &[]);
 }
 
 #[test]

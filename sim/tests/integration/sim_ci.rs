@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 
-const PACKAGING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging");
-const SCRIPT: &str = "SIM=./sim packaging/harness/sim-ci merge results report \
+const EXEC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../exec");
+const SCRIPT: &str = "SIM=./sim exec/packaging/sim-ci merge results report \
     --known ci/known-failures.txt --history known/nights.jsonl --nightly-run $GITHUB_RUN_NUMBER";
 const BUG: &str = "P5: went back";
 
@@ -20,7 +20,7 @@ impl Runner {
     fn new() -> Runner {
         let dir = TempDir::new().unwrap();
         symlink(env!("CARGO_BIN_EXE_sim"), dir.path().join("sim")).unwrap();
-        symlink(PACKAGING, dir.path().join("packaging")).unwrap();
+        symlink(EXEC, dir.path().join("exec")).unwrap();
         Runner(dir)
     }
 
