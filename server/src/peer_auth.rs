@@ -20,7 +20,7 @@
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
 use crate::records::RecordCipher;
 use gamekeeper_core::base::{Mono, Now, ServerId};
-use gamekeeper_core::service::throttle::{FAILURE_MS, Throttle};
+use gamekeeper_core::service::clients::throttle::{FAILURE_MS, Throttle};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use crate::members::Members;
 use crate::replication::log::StoreConfig;
 use crate::replication::zab::{ServerFile, ZabConfig};
 use crate::service::auth::Accounts;
-use crate::service::reconfig::MemberConfig;
+use crate::service::proposer::reconfig::MemberConfig;
 use crate::service::{ServiceConfig, TimeoutBounds};
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,7 +7,7 @@ use crate::base::{
     DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, Event, Mono, Now, Output, Zxid,
 };
 use crate::committed_log::SnapshotReader;
-use crate::service::traffic::Durations;
+use crate::service::clients::traffic::Durations;
 use std::collections::VecDeque;
 
 const DIGEST_EVERY: u64 = 128;

@@ -8,7 +8,7 @@ use gamekeeper_core::base::limits::CREDENTIAL_BYTES_MAX;
 use gamekeeper_core::base::{ConnId, Event};
 use gamekeeper_core::proto::{AuthPacket, ErrorCode, OpCode, Request};
 use gamekeeper_core::service::auth::digest_id;
-use gamekeeper_core::service::throttle::{BURST_MS, FAILURE_MS, FORGET_MS, NEW_USER_MS};
+use gamekeeper_core::service::clients::throttle::{BURST_MS, FAILURE_MS, FORGET_MS, NEW_USER_MS};
 use std::collections::BTreeSet;
 
 /// The number of failed authentication attempts that an address can make before it is throttled.

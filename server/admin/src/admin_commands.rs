@@ -16,7 +16,7 @@ use gamekeeper_core::base::{Input, Now, ServerId};
 use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_core::replication::zab::Zab;
 use gamekeeper_core::server::Server;
-use gamekeeper_core::service::conn::Conn;
+use gamekeeper_core::service::clients::conn::Conn;
 use serde_json::{Value, json};
 
 /// The command names, each followed by its aliases.

@@ -14,7 +14,7 @@ use crate::server_stats::{
 use gamekeeper_config::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
 use gamekeeper_core::server::Server;
-use gamekeeper_core::service::conn::Conn;
+use gamekeeper_core::service::clients::conn::Conn;
 use httpdate::fmt_http_date;
 use std::fmt::Write;
 use std::time::{Duration, UNIX_EPOCH};

@@ -10,7 +10,7 @@ use crate::server_stats::unix_ms;
 use gamekeeper_core::base::text::escape;
 use gamekeeper_core::base::{Mono, Now, SessionId};
 use gamekeeper_core::server::Server;
-use gamekeeper_core::service::conn::Conn;
+use gamekeeper_core::service::clients::conn::Conn;
 use gamekeeper_server::Report;
 use std::collections::VecDeque;
 use std::mem::{replace, take};

@@ -6,7 +6,7 @@ use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{Mono, Now, ServerId};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::{Mode, Server};
-use gamekeeper_core::service::traffic::Latency;
+use gamekeeper_core::service::clients::traffic::Latency;
 use std::fs;
 use std::path::PathBuf;
 

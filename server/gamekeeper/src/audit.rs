@@ -1,4 +1,4 @@
-//! Writes the audit log. `gamekeeper_core::service::audit` formats its records.
+//! Writes the audit log. `gamekeeper_core::service::clients::audit` formats its records.
 //!
 //! Every successful write is recorded, or counted as lost if the disk is full. Any client, even one
 //! without permissions, can cause rejected writes, so their records are rate-limited and truncated.

@@ -4,7 +4,7 @@ use super::*;
 use crate::hello::{HelloError, Versions};
 use crate::records::RecordReader;
 use gamekeeper_core::base::LinkKind;
-use gamekeeper_core::service::throttle::BURST_MS;
+use gamekeeper_core::service::clients::throttle::BURST_MS;
 use tokio::io::{DuplexStream, duplex, split};
 
 const HELLO: Hello = Hello {

@@ -13,7 +13,7 @@ use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::{self, ZabConfig};
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::auth::Accounts;
-use gamekeeper_core::service::reconfig::MemberConfig;
+use gamekeeper_core::service::proposer::reconfig::MemberConfig;
 use gamekeeper_core::service::{ServiceConfig, TimeoutBounds};
 use gamekeeper_server::HostConfig;
 use gamekeeper_server::peer_auth::{Login, PeerAuth};

@@ -1,9 +1,9 @@
 //! Until when each connection may be served.
 
+use super::conn::Conn;
 use super::leader_wait::LeaderWait;
 use crate::base::limits::SESSIONLESS_CONN_MS_MAX;
 use crate::base::{ConnId, Inventory, Mono, Owner, Zxid, earlier};
-use crate::service::conn::Conn;
 use crate::service::lease::Freshness;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,13 @@
 //! Numbers the requests for the leader, and shares the leader's credit among the connections.
 
+use super::conn::Conn;
+use super::credit::Credit;
 use super::table::ConnTable;
 use crate::base::fair_queue::FairQueue;
 use crate::base::invariant::{Inconsistency, require, require_eq};
 use crate::base::limits::{Limits, REQUEST_OVERHEAD_BYTES};
 use crate::base::{ConnId, Inventory, Owner, Zxid};
 use crate::service::StepContext;
-use crate::service::conn::Conn;
-use crate::service::credit::Credit;
 use crate::service::forwarding::{ForwardedRequest, RequestId};
 use std::collections::BTreeSet;
 use std::mem::replace;

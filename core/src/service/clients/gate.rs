@@ -12,10 +12,10 @@
 //! a client.
 
 use super::ClientConnections;
+use super::conn::{Conn, ConnectionStage};
 use super::table::ConnTable;
 use crate::base::invariant::{Inconsistency, require};
 use crate::base::{ConnId, Mono, Outbox, Output};
-use crate::service::conn::{Conn, ConnectionStage};
 use crate::service::lease::SessionLease;
 use std::collections::BTreeMap;
 

@@ -1,13 +1,14 @@
 //! The handshake, in which a client opens a new session or reattaches an existing one.
 
 use super::ClientConnections;
+use super::conn::{ConnSession, ConnectionStage};
+use super::reply;
 use crate::base::{ConnId, SessionId, SessionOwner, Zxid};
 use crate::jute::Record;
 use crate::proto::{ConnectRequest, Password};
-use crate::service::conn::{ConnSession, ConnectionStage};
+use crate::service::StepContext;
 use crate::service::forwarding::{ForwardedRequest, RequestId};
 use crate::service::lease::SessionLease;
-use crate::service::{StepContext, reply};
 use bytes::Bytes;
 
 impl ClientConnections {

@@ -1,12 +1,12 @@
 //! Lists and checks the state that a server keeps for its clients, for tests and the simulator.
 
 use super::ClientConnections;
+use super::conn::{Conn, ConnectionStage};
+use super::request_queue::Waiting;
 use crate::base::invariant::{Inconsistency, require, require_eq};
 use crate::base::{ConnId, Inventory, Owner};
 use crate::members::Configuration;
-use crate::service::conn::{Conn, ConnectionStage};
 use crate::service::database::Database;
-use crate::service::request_queue::Waiting;
 
 impl ClientConnections {
     /// All entries except those of [`ClientConnections::queued_for_leader`], and those of the

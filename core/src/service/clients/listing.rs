@@ -2,8 +2,8 @@
 //! lookups, and a cursor stays valid whatever changes between two calls.
 
 use super::ClientConnections;
+use super::conn::Conn;
 use crate::base::{ConnId, SessionId};
-use crate::service::conn::Conn;
 use std::ops::Bound::{Excluded, Unbounded};
 
 impl ClientConnections {

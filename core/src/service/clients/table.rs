@@ -1,12 +1,12 @@
 //! The connections of one server, with their indexes.
 
+use super::conn::{Conn, ConnectionStage};
+use super::request_queue::PendingRequest;
 use crate::base::cached_map::CachedMap;
 use crate::base::fair_queue::client_key;
 use crate::base::invariant::{Inconsistency, require_eq};
 use crate::base::limits::{DISCONNECTED_CONNS_MAX, Limits};
 use crate::base::{ConnId, Inventory, Outbox, Owner, SessionId};
-use crate::service::conn::{Conn, ConnectionStage};
-use crate::service::request_queue::PendingRequest;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -154,13 +154,13 @@ impl ConnTable {
 mod tests {
     use super::*;
     use crate::base::memory::MemoryPool;
-    use crate::service::conn::ConnSession;
+    use crate::service::clients::conn::ConnSession;
     use crate::service::lease::SessionLease;
 
     #[test]
     fn removal_keeps_the_newer_connection_of_a_session() {
         use crate::base::{Mono, Now};
-        use crate::service::request_queue::RequestQueue;
+        use crate::service::clients::request_queue::RequestQueue;
         let mut table = ConnTable::default();
         let mono = Mono(0);
         let addr = ([127, 0, 0, 1], 1).into();

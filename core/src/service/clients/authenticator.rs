@@ -1,10 +1,7 @@
 //! Authenticates a server's clients: handles auth packets and SASL tokens, and passes the frames
 //! that test a password through the [`Throttle`].
 
-use super::auth::gssapi::{Acceptor, Step};
-use super::auth::{self, Accounts, digest_id, sasl};
 use super::conn::{Conn, ConnectionStage};
-use super::database::Database;
 use super::throttle::{Credential, FAILURE_MS, Throttle};
 use crate::base::event::Notice;
 use crate::base::limits::CREDENTIAL_BYTES_MAX;
@@ -13,6 +10,9 @@ use crate::jute::{Reader, Record};
 use crate::proto::{
     AuthPacket, ConnectRequest, ErrorCode, Id, OpCode, Password, Request, RequestHeader,
 };
+use crate::service::auth::gssapi::{Acceptor, Step};
+use crate::service::auth::{self, Accounts, digest_id, sasl};
+use crate::service::database::Database;
 use bytes::Bytes;
 use std::net::IpAddr;
 

@@ -3,8 +3,6 @@
 //! Pings, `auth` and SASL get an immediate reply. All other requests go through the
 //! [`RequestQueue`].
 
-use super::forwarding::RequestId;
-use super::lease::SessionLease;
 use super::request_queue::RequestQueue;
 use super::traffic::ConnTraffic;
 use crate::base::invariant::{Inconsistency, require};
@@ -12,6 +10,8 @@ use crate::base::limits::{Limits, PENDING_REQUEST_BYTES};
 use crate::base::memory::{Account, Charge, Use};
 use crate::base::{ConnId, Mono, Now, Outbox, Output, SessionId, Zxid};
 use crate::service::auth::{Identities, gssapi};
+use crate::service::forwarding::RequestId;
+use crate::service::lease::SessionLease;
 use bytes::Bytes;
 use std::net::SocketAddr;
 

@@ -1,10 +1,10 @@
 //! Measures a read without evaluating it. The *weight* of a read bounds both the bytes of its
 //! response and its [work].
 
-use super::tree::{DataTree, Node};
 use crate::base::limits::SMALL_RESPONSE_BYTES;
 use crate::base::work;
 use crate::proto::{ReadOp, ReadRequest};
+use crate::service::tree::{DataTree, Node};
 
 /// What a connection's queued writes may add to a response, in bytes.
 #[derive(Clone, Copy, Debug, Default)]

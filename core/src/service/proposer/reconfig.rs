@@ -3,11 +3,11 @@
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
 use super::backlog::Backlog;
-use super::forwarding::{ForwardedRequest, ForwardedWrite};
 use crate::base::limits::{MEMBERS_MAX, RECONFIG_BYTES_MAX};
 use crate::base::{Incarnation, Mono, ServerId, Zxid};
 use crate::members::{Configuration, Member, Members, Roles};
 use crate::proto::{ErrorCode, ReconfigRequest};
+use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a request waits for removed servers to catch up, in ms.

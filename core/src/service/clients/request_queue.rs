@@ -5,7 +5,6 @@
 //! complete before it is applied: they must wait for nothing but earlier writes and syncs, their
 //! responses must fit into the connection's buffer, and their work must fit into one step.
 
-use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use super::read_weight::Growth;
 use crate::base::invariant::{Inconsistency, require, require_eq};
 use crate::base::limits::{Limits, PENDING_REQUEST_BYTES, outstanding_work};
@@ -14,6 +13,7 @@ use crate::proto::{
     Acl, ErrorCode, MultiOp, ReadOp, ReadRequest, ReplyHeader, SetWatches, WriteRequest,
 };
 use crate::service::auth;
+use crate::service::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use crate::service::tree::path;
 use crate::service::watch::SetWatchesProgress;
 use bytes::Bytes;

@@ -7,8 +7,6 @@
 //! superuser.
 
 use super::conn::Conn;
-use super::database::AppliedTxn;
-use super::forwarding::ForwardedWrite;
 use super::request_queue::Waiting;
 use crate::base::event::Notice;
 use crate::base::text::is_unprintable;
@@ -19,6 +17,8 @@ use crate::proto::{
     WriteRequest, perms,
 };
 use crate::service::auth;
+use crate::service::database::AppliedTxn;
+use crate::service::forwarding::ForwardedWrite;
 use crate::service::tree::{DataTree, path};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;

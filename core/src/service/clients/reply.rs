@@ -1,9 +1,9 @@
 //! Encodes replies.
 
-use super::database::AppliedTxn;
 use crate::base::{SessionId, Zxid};
 use crate::jute::{Record, Writer};
 use crate::proto::{ConnectResponse, ErrorCode, Password, ReplyHeader};
+use crate::service::database::AppliedTxn;
 use bytes::Bytes;
 
 /// A reply that consists of a header only. As in ZooKeeper, it has no zxid if the operation is

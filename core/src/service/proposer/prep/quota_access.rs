@@ -10,7 +10,7 @@ use crate::base::limits::QUOTA_DEPTH_MAX;
 use crate::proto::{Acl, CreateOp, CreateRequest, ErrorCode, Id, perms};
 use crate::service::auth::{self, Identities};
 use crate::service::forwarding::ForwardedWrite;
-use crate::service::outstanding_changes::Draft;
+use crate::service::proposer::outstanding_changes::Draft;
 use crate::service::tree::quota::QuotaNode;
 use crate::service::tree::{AclList, path};
 

@@ -3,7 +3,6 @@
 //!
 //! In ZooKeeper: `FinalRequestProcessor`.
 
-use super::database::Database;
 use super::namespaces::Namespaces;
 use crate::base::limits::{SMALL_RESPONSE_BYTES, SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
 use crate::base::{ConnId, Limit, Offender, Outbox, SessionId, Zxid, work};
@@ -15,6 +14,7 @@ use crate::proto::{
     WatcherEvent, perms,
 };
 use crate::service::auth::{self, Identities};
+use crate::service::database::Database;
 use crate::service::tree::{DataTree, Node};
 use crate::service::watch::{NodeZxids, SetWatchesProgress, TooManyWatches, WatchKind, WatchTable};
 use bytes::Bytes;

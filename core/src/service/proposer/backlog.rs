@@ -1,9 +1,9 @@
 //! The requests that wait at a saturated leader.
 
-use super::forwarding::ForwardedRequest;
-use super::request_memory::write_overhead_bytes;
 use crate::base::ServerId;
 use crate::base::invariant::{Inconsistency, require_eq};
+use crate::service::forwarding::ForwardedRequest;
+use crate::service::request_memory::write_overhead_bytes;
 use std::collections::VecDeque;
 
 /// A request, and the server that forwarded it.
