@@ -3,18 +3,18 @@
 //! Only `accept` itself waits without a timeout. Every task ends when the server's event loop (the
 //! driver) does, because the driver's channels close.
 
-use crate::client_slots::ClientSlots;
-use crate::dial::{check_certificate, within};
-use crate::hello::{HELLO_BYTES, Hello, LinkError};
+use crate::clients::overflow::Overflow;
+use crate::clients::read_control::permit;
+use crate::clients::slots::ClientSlots;
 use crate::log::RateLimiter;
-use crate::overflow::Overflow;
-use crate::peer_auth::{self, LinkKeys};
-use crate::pending_links::PendingLinks;
+use crate::peers::auth::{self, LinkKeys};
+use crate::peers::dial::{check_certificate, within};
+use crate::peers::hello::{HELLO_BYTES, Hello, LinkError};
+use crate::peers::pending::PendingLinks;
+use crate::peers::reader::{read_client, read_link};
+use crate::peers::records::RecordReader;
+use crate::peers::shared::{IoEvent, Shared};
 use crate::port::Port;
-use crate::read_control::permit;
-use crate::reader::{read_client, read_link};
-use crate::records::RecordReader;
-use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::base::{ConnId, Limit, LinkId, Offender};
 use gamekeeper_runtime::{Accepted, Either, Runtime, race};
 use std::convert::Infallible;
@@ -159,6 +159,6 @@ async fn exchange_hellos<R: Runtime>(
     let auth = config.peer_auth.as_ref();
     let failures = &shared.auth_failures;
     let clock = || shared.runtime.now();
-    let keys = peer_auth::accept(read, write, hello, auth, failures, addr.ip(), clock).await?;
+    let keys = auth::accept(read, write, hello, auth, failures, addr.ip(), clock).await?;
     Ok((hello, keys))
 }

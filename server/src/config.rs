@@ -1,7 +1,7 @@
 //! Addresses and limits of a server's connections.
 
-use crate::hello::{Hello, Versions};
-use crate::peer_auth::PeerAuth;
+use crate::peers::auth::PeerAuth;
+use crate::peers::hello::{Hello, Versions};
 use gamekeeper_core::base::{LinkKind, ServerId, limits};
 use std::net::SocketAddr;
 
@@ -82,7 +82,7 @@ impl HostConfig {
             client_frame_bytes_max: limits::FRAME_BYTES_MAX,
             peer_frame_bytes_max: limits::PEER_FRAME_BYTES_MAX,
             read_buffer_bytes: (4096, 64 << 10),
-            read_ahead_bytes: crate::read_control::READ_AHEAD_BYTES,
+            read_ahead_bytes: crate::clients::read_control::READ_AHEAD_BYTES,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
             link_quantum_bytes: limits::LINK_QUANTUM_BYTES,

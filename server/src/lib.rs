@@ -38,37 +38,21 @@
 //! | `driver` | the event loop that drives the state machine |
 
 mod accept;
-mod arrivals;
-mod client_reader;
-mod client_slots;
-mod client_socket;
+mod clients;
 pub mod config;
-mod dial;
 mod driver;
-pub mod hello;
 mod lingering;
 pub mod log;
-mod memory_queue;
 pub mod monitor;
-mod overflow;
-pub mod peer_auth;
-mod peer_link;
-mod pending_links;
+mod outbound;
+pub mod peers;
 mod port;
-mod probe;
-mod read_control;
-mod reader;
-mod records;
 mod serve;
-mod shared;
-mod slowness;
-mod spill;
 pub mod wire;
-mod write_buffer;
 
 pub use config::HostConfig;
 pub use driver::Halted;
 pub use monitor::{Flow, Monitor, Query, Report};
+pub use peers::probe::{probe, probe_accepted};
 pub use port::quorum_addr;
-pub use probe::{probe, probe_accepted};
 pub use serve::{ServeError, serve};

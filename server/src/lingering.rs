@@ -5,7 +5,7 @@
 //! most one of its chunks is in memory at a time.
 
 use crate::monitor::Report;
-use crate::write_buffer::Outgoing;
+use crate::outbound::Outgoing;
 use gamekeeper_core::base::memory::Account;
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::server::Server;

@@ -2,7 +2,7 @@
 //!
 //! Normal request handling writes only to the audit log, unless a request is slow.
 
-use crate::hello::LinkError;
+use crate::peers::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::text::escape;
 use gamekeeper_core::base::time::NS_PER_MS;

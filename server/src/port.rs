@@ -1,6 +1,6 @@
 //! A listening socket that is rebound when a reconfiguration changes this server's `server.N` line.
 
-use crate::shared::{IoEvent, Shared};
+use crate::peers::shared::{IoEvent, Shared};
 use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use std::io;

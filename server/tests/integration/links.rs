@@ -6,7 +6,7 @@ use gamekeeper_core::base::limits::PEER_FRAME_BYTES_MAX;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use gamekeeper_server::HostConfig;
-use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
+use gamekeeper_server::peers::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_server::wire::{FrameKind, put_peer_frame};
 use gamekeeper_tokio::TokioRuntime;
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@ use crate::free_addr::free_addr;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::{Accepted, Listener, Runtime};
-use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
+use gamekeeper_server::peers::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::tls::{ClientNames, Store, Tls, TlsFiles};
 use gamekeeper_tokio::{Encrypted, Encryption};

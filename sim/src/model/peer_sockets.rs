@@ -6,7 +6,7 @@ use super::messages::MessageKind;
 use super::observation::{Fact, Observation, SocketId};
 use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
 use gamekeeper_core::server::Input;
-use gamekeeper_server::hello::{HELLO_BYTES, Hello};
+use gamekeeper_server::peers::hello::{HELLO_BYTES, Hello};
 use gamekeeper_server::wire::{FrameKind, PEER_HEADER_BYTES, split_peer_word};
 use std::collections::BTreeMap;
 

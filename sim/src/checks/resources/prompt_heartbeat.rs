@@ -92,7 +92,7 @@ mod tests {
     use gamekeeper_core::replication::zab::message::Message;
     use gamekeeper_core::replication::zab::wire;
     use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
-    use gamekeeper_server::hello::{Hello, Versions};
+    use gamekeeper_server::peers::hello::{Hello, Versions};
     use gamekeeper_server::wire::{FrameKind, put_peer_frame};
 
     /// Sends a heartbeat behind a long message, of which `waiting_bytes` have not entered the socket.

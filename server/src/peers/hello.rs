@@ -2,10 +2,10 @@
 //!
 //! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong
 //! address. The ensemble is identified by the status message that follows. The hello does not
-//! authenticate the peer; [`crate::peer_auth`] and TLS do. The layout is in `docs/FORMATS.md`, and
+//! authenticate the peer; [`crate::peers::auth`] and TLS do. The layout is in `docs/FORMATS.md`, and
 //! is the same in every release.
 
-use crate::peer_auth::AuthError;
+use crate::peers::auth::AuthError;
 use bytes::{Buf, BufMut};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;

@@ -4,8 +4,8 @@
 //! four-letter command with a short response, the driver responds. Otherwise the connection is
 //! closed. A new connection evicts the oldest one, so idle connections cannot keep monitoring out.
 
-use crate::read_control::permit;
-use crate::shared::{IoEvent, ReadEnd, Shared};
+use crate::clients::read_control::permit;
+use crate::peers::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::FrameError;
 use gamekeeper_core::base::ConnId;
 use gamekeeper_runtime::{Either, Runtime, race};

@@ -3,12 +3,12 @@
 //! The server handles no requests of a client that has many unread responses. If it also stopped
 //! reading them, a client that blocks in a write, such as kazoo, would never read again, and no ping
 //! would arrive. The reader therefore *spills* the incoming bytes into memory. The spill changes no
-//! order, and its bytes count as [arrivals](crate::arrivals) only when they enter it. Buffering
+//! order, and its bytes count as [arrivals](crate::clients::arrivals) only when they enter it. Buffering
 //! more responses instead would let a few short requests occupy much memory.
 //!
 //! Spills are charged to the memory pool. If it has no room, the client blocks.
 
-use crate::read_control::READ_AHEAD_BYTES;
+use crate::clients::read_control::READ_AHEAD_BYTES;
 use bytes::BufMut;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::collections::VecDeque;

@@ -4,11 +4,11 @@
 //! so a frame costs no allocation. A retained frame keeps the whole batch in memory, so the state
 //! machine should copy long-lived data.
 
-use crate::client_reader::{ClientReader, Received};
-use crate::client_slots::ClientSlot;
-use crate::read_control::{ReadAction, ReadPermit};
-use crate::records::RecordReader;
-use crate::shared::{IoEvent, ReadEnd, Shared};
+use crate::clients::read_control::{ReadAction, ReadPermit};
+use crate::clients::reader::{ClientReader, Received};
+use crate::clients::slots::ClientSlot;
+use crate::peers::records::RecordReader;
+use crate::peers::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{FrameError, PeerFraming};
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::{ConnId, LinkId, Mono, ServerId};

@@ -1,13 +1,13 @@
 //! Connects to peers. Each dial is a separate task with a timeout, so an unreachable peer never
 //! delays a connection to another (ZOOKEEPER-822).
 
+use crate::clients::read_control::ReadPermit;
 use crate::config::HostConfig;
-use crate::hello::{Hello, LinkError};
-use crate::peer_auth::{self, LinkKeys};
-use crate::read_control::ReadPermit;
-use crate::reader::read_link;
-use crate::records::RecordReader;
-use crate::shared::{IoEvent, Shared};
+use crate::peers::auth::{self, LinkKeys};
+use crate::peers::hello::{Hello, LinkError};
+use crate::peers::reader::read_link;
+use crate::peers::records::RecordReader;
+use crate::peers::shared::{IoEvent, Shared};
 use gamekeeper_core::base::{LinkId, ServerId};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::BTreeMap;
@@ -266,7 +266,7 @@ async fn handshake<R: Runtime>(
 ) -> Result<Established<R>, LinkError> {
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let auth = config.peer_auth.as_ref();
-    let handshake = peer_auth::dial(&mut read, &mut write, hello, auth, runtime.now());
+    let handshake = auth::dial(&mut read, &mut write, hello, auth, runtime.now());
     let keys = within(runtime, config.hello_ms_max, handshake).await?;
     Ok(Established { read, write, keys })
 }

@@ -5,9 +5,9 @@
 //! parts. A heartbeat therefore waits behind one quantum and the socket's own buffer, however much data
 //! is in flight.
 
-use crate::records::RecordCipher;
+use crate::outbound::WriteBuffer;
+use crate::peers::records::RecordCipher;
 use crate::wire::{FrameError, FrameKind, PEER_HEADER_BYTES, put_peer_frame};
-use crate::write_buffer::WriteBuffer;
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::memory::Charge;
@@ -189,7 +189,7 @@ impl<W: AsyncWrite + Unpin> PeerLink<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read_control::permit;
+    use crate::clients::read_control::permit;
     use crate::wire::{PeerFraming, take_peer_frame};
     use gamekeeper_core::base::memory::{MemoryPool, Use};
     use std::task::Waker;

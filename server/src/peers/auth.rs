@@ -17,8 +17,8 @@
 //! The layout is in `docs/FORMATS.md`. In ZooKeeper: `SaslQuorumAuthLearner` and
 //! `SaslQuorumAuthServer`, which use DIGEST-MD5 and do not protect later messages.
 
-use crate::hello::{HELLO_BYTES, Hello, LinkError};
-use crate::records::RecordCipher;
+use crate::peers::hello::{HELLO_BYTES, Hello, LinkError};
+use crate::peers::records::RecordCipher;
 use gamekeeper_core::base::{Mono, Now, ServerId};
 use gamekeeper_core::service::clients::throttle::{FAILURE_MS, Throttle};
 use hmac::{Hmac, KeyInit, Mac};

@@ -1,8 +1,8 @@
 //! The writing side of one connection. The event loop (the driver) collects output and writes it
 //! once per wake-up.
 
-use crate::client_slots::ClientSlot;
-use crate::read_control::ReadControl;
+use crate::clients::read_control::ReadControl;
+use crate::clients::slots::ClientSlot;
 use crate::wire::{put_client_frame, put_client_length};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
@@ -284,7 +284,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read_control::permit;
+    use crate::clients::read_control::permit;
     use gamekeeper_core::base::memory::MemoryPool;
     use std::task::Waker;
     use tokio::io::AsyncReadExt;

@@ -6,11 +6,11 @@
 //! full, so a bare header reserves nothing. Under pressure, the driver grants the reservations in the
 //! order of their arrival.
 
-use crate::arrivals::Arrivals;
+use crate::clients::arrivals::Arrivals;
+use crate::clients::read_control::{ReadAction, ReadPermit};
+use crate::clients::spill::{Spill, SpillStop};
 use crate::config::HostConfig;
-use crate::read_control::{ReadAction, ReadPermit};
-use crate::shared::ReadEnd;
-use crate::spill::{Spill, SpillStop};
+use crate::peers::shared::ReadEnd;
 use crate::wire::{ClientFraming, FrameError, FrameSize};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
@@ -241,8 +241,8 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read_control::{ReadControl, permit};
-    use crate::spill::SpillLimit;
+    use crate::clients::read_control::{ReadControl, permit};
+    use crate::clients::spill::SpillLimit;
     use crate::wire::put_client_frame;
     use gamekeeper_core::base::memory::MemoryPool;
     use gamekeeper_core::base::{ConnId, ServerId};

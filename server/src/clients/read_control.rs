@@ -4,7 +4,7 @@
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
-use crate::spill::SpillLimit;
+use crate::clients::spill::SpillLimit;
 use crate::wire::FrameSize;
 use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;
@@ -30,7 +30,7 @@ struct ReadState {
     must_lapse: bool,
     /// The incomplete frame reserves far more than its length.
     is_inflated: bool,
-    /// How much the reader may [spill](crate::spill) beyond the read-ahead limit.
+    /// How much the reader may [spill](crate::clients::spill) beyond the read-ahead limit.
     spill_limit: Option<SpillLimit>,
     is_spill_full: bool,
     /// Bytes read since the reader was last asked to shrink its buffer.

@@ -1,13 +1,13 @@
 //! State shared by the tasks of one server, and the events that they send to the driver.
 
-use crate::client_reader::Frames;
-use crate::client_slots::ClientSlot;
+use crate::clients::read_control::ReadControl;
+use crate::clients::reader::Frames;
+use crate::clients::slots::ClientSlot;
 use crate::config::HostConfig;
-use crate::dial::KnownAddresses;
 use crate::log::LinkLog;
-use crate::peer_auth::Failures;
-use crate::read_control::ReadControl;
-use crate::records::RecordCipher;
+use crate::peers::auth::Failures;
+use crate::peers::dial::KnownAddresses;
+use crate::peers::records::RecordCipher;
 use crate::wire::{FrameError, FrameSize};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::MemoryPool;
@@ -40,7 +40,7 @@ pub(crate) enum IoEvent<W> {
         conn: ConnId,
         frames: Frames,
         received: Mono,
-        /// False if no bytes have [arrived](crate::arrivals), for example because the frames were spilled.
+        /// False if no bytes have [arrived](crate::clients::arrivals), for example because the frames were spilled.
         has_arrival: bool,
     },
     /// Bytes have arrived that were spilled, or that complete no frame.

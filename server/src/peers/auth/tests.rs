@@ -1,8 +1,8 @@
 //! Tests of the authentication between servers.
 
 use super::*;
-use crate::hello::{HelloError, Versions};
-use crate::records::RecordReader;
+use crate::peers::hello::{HelloError, Versions};
+use crate::peers::records::RecordReader;
 use gamekeeper_core::base::LinkKind;
 use gamekeeper_core::service::clients::throttle::BURST_MS;
 use tokio::io::{DuplexStream, duplex, split};

@@ -22,17 +22,17 @@
 
 mod outputs;
 
-use crate::client_reader::Frames;
-use crate::client_socket::ClientSocket;
+use crate::clients::client::ClientSocket;
+use crate::clients::memory_queue::{MemoryQueue, Need};
+use crate::clients::read_control::ReadControl;
+use crate::clients::reader::Frames;
 use crate::lingering::Lingering;
 use crate::log::RateLimiter;
-use crate::memory_queue::{MemoryQueue, Need};
 use crate::monitor::{Flow, Monitor, Report};
-use crate::peer_link::PeerLink;
-use crate::read_control::ReadControl;
-use crate::shared::{IoEvent, ReadEnd, Shared};
+use crate::outbound::WriteBuffer;
+use crate::peers::link::PeerLink;
+use crate::peers::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{FrameError, take_peer_frame};
-use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
 use gamekeeper_core::base::memory::Use;

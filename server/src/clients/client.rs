@@ -1,11 +1,11 @@
 //! The event loop's state for a client connection: its socket and its queued requests.
 
-use crate::client_reader::Frames;
-use crate::shared::ReadEnd;
-use crate::slowness::{InputPace, OutputPace};
-use crate::spill::{SpillLimit, lacks_first_bytes};
+use crate::clients::reader::Frames;
+use crate::clients::slowness::{InputPace, OutputPace};
+use crate::clients::spill::{SpillLimit, lacks_first_bytes};
+use crate::outbound::WriteBuffer;
+use crate::peers::shared::ReadEnd;
 use crate::wire::{is_authentication, is_ping, peek_client_frame, remove_pings, take_client_frame};
-use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::Mono;
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, immediate_response_bytes, unread_bytes};
@@ -308,7 +308,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read_control::permit;
+    use crate::clients::read_control::permit;
     use gamekeeper_core::base::ConnId;
     use gamekeeper_core::base::memory::MemoryPool;
 

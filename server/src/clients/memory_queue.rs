@@ -4,8 +4,8 @@
 //! room does not block those behind it. One request and one response at a time may exceed the pool.
 //! Otherwise connections that each hold some memory and need more could wait for each other forever.
 
-use crate::client_socket::ClientSocket;
-use crate::slowness::REVIEW_MS;
+use crate::clients::client::ClientSocket;
+use crate::clients::slowness::REVIEW_MS;
 use crate::wire::FrameSize;
 use gamekeeper_core::base::limits::SMALL_RESPONSE_BYTES;
 use gamekeeper_core::base::memory::{Account, MemoryPool, Use};

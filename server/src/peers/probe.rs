@@ -1,10 +1,10 @@
 //! Reads the status of other servers, without taking part in their election.
 
 use crate::config::HostConfig;
-use crate::dial::{Established, KnownAddresses, connect, within};
-use crate::hello::{HELLO_BYTES, Hello, HelloError, LinkError};
-use crate::peer_auth::{self, Failures, LinkKeys};
-use crate::records::RecordReader;
+use crate::peers::auth::{self, Failures, LinkKeys};
+use crate::peers::dial::{Established, KnownAddresses, connect, within};
+use crate::peers::hello::{HELLO_BYTES, Hello, HelloError, LinkError};
+use crate::peers::records::RecordReader;
 use crate::wire::PEER_HEADER_BYTES;
 use bytes::Buf;
 use gamekeeper_core::base::{LinkKind, ServerId};
@@ -61,8 +61,7 @@ pub async fn probe_accepted<R: Runtime>(
         let failures = &Failures::default();
         let ip = addr.ip();
         let clock = || runtime.now();
-        let keys =
-            peer_auth::accept(&mut read, &mut write, hello, auth, failures, ip, clock).await?;
+        let keys = auth::accept(&mut read, &mut write, hello, auth, failures, ip, clock).await?;
         read_status::<R>(config, read, keys).await
     };
     match within(runtime, config.hello_ms_max, status).await {
