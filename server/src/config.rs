@@ -1,8 +1,7 @@
 //! Addresses and limits of a server's connections.
 
-use crate::peers::auth::PeerAuth;
-use crate::peers::hello::{Hello, Versions};
-use gamekeeper_core::base::{LinkKind, ServerId, limits};
+use crate::credentials::PeerAuth;
+use gamekeeper_core::base::{ServerId, limits};
 use std::net::SocketAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,7 +81,7 @@ impl HostConfig {
             client_frame_bytes_max: limits::FRAME_BYTES_MAX,
             peer_frame_bytes_max: limits::PEER_FRAME_BYTES_MAX,
             read_buffer_bytes: (4096, 64 << 10),
-            read_ahead_bytes: crate::clients::read_control::READ_AHEAD_BYTES,
+            read_ahead_bytes: 128 << 10,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,
             link_quantum_bytes: limits::LINK_QUANTUM_BYTES,
@@ -95,18 +94,6 @@ impl HostConfig {
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
             half_closed_ms_max: 2_000,
-        }
-    }
-
-    /// The hello with which this server dials another.
-    pub(crate) fn hello(&self, to: ServerId, kind: LinkKind) -> Hello {
-        Hello {
-            dialled: true,
-            from: self.me,
-            to,
-            kind,
-            authenticates: (self.peer_auth.as_ref()).is_some_and(|auth| auth.login.is_some()),
-            versions: Versions::SUPPORTED,
         }
     }
 }

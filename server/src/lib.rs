@@ -40,6 +40,7 @@
 mod accept;
 mod clients;
 pub mod config;
+pub mod credentials;
 mod driver;
 mod lingering;
 pub mod log;

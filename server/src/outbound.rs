@@ -1,8 +1,6 @@
 //! The writing side of one connection. The event loop (the driver) collects output and writes it
 //! once per wake-up.
 
-use crate::clients::read_control::ReadControl;
-use crate::clients::slots::ClientSlot;
 use crate::wire::{put_client_frame, put_client_length};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
@@ -19,6 +17,9 @@ const STAGED_KEPT_BYTES: usize = 64 << 10;
 /// freed as it is sent. A longer response becomes a chunk without being copied.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// Counts a client toward the connection limits until it is dropped.
+pub(crate) type Slot = Arc<dyn Send + Sync>;
+
 /// Unsent bytes and their socket.
 pub(crate) struct Outgoing<W> {
     write: W,
@@ -32,7 +33,7 @@ pub(crate) struct Outgoing<W> {
     is_flushed: bool,
     charge: Charge,
     /// The connection slot, if the other side is a client.
-    _slot: Option<Arc<ClientSlot>>,
+    _slot: Option<Slot>,
 }
 
 impl<W: AsyncWrite + Unpin> Outgoing<W> {
@@ -136,9 +137,8 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     }
 }
 
-/// A connection in the driver's tables. Dropping it closes both directions.
+/// The output of a connection in the driver's tables.
 pub(crate) struct WriteBuffer<W> {
-    control: ReadControl,
     outgoing: Outgoing<W>,
     /// The connection is in one of the driver's lists of pending writes, so it will be written at
     /// the end of this round or when the socket accepts more.
@@ -150,14 +150,8 @@ pub(crate) struct WriteBuffer<W> {
 }
 
 impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
-    pub(crate) fn new(
-        control: ReadControl,
-        write: W,
-        charge: Charge,
-        slot: Option<Arc<ClientSlot>>,
-    ) -> WriteBuffer<W> {
+    pub(crate) fn new(write: W, charge: Charge, slot: Option<Slot>) -> WriteBuffer<W> {
         WriteBuffer {
-            control,
             outgoing: Outgoing {
                 write,
                 staged: Vec::new(),
@@ -174,16 +168,11 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         }
     }
 
-    pub(crate) fn control(&self) -> &ReadControl {
-        &self.control
-    }
-
-    /// Frees the unused capacity of the buffers of both directions, down to `kept_bytes` each.
+    /// Frees the unused capacity, down to `kept_bytes`.
     pub(crate) fn shrink(&mut self, kept_bytes: usize) {
         let staged = &mut self.outgoing.staged;
         staged.shrink_to(kept_bytes.max(2 * staged.len()));
         self.outgoing.update_charge();
-        self.control.shrink(kept_bytes);
     }
 
     pub(crate) fn socket(&self) -> &W {
@@ -272,7 +261,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         done
     }
 
-    /// Stops reading, and keeps the socket to send the remaining bytes unless they are gated.
+    /// Keeps the socket to send the remaining bytes unless they are gated.
     pub(crate) fn into_outgoing(mut self) -> Outgoing<W> {
         if self.is_gated {
             self.outgoing.clear();
@@ -284,7 +273,6 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::read_control::permit;
     use gamekeeper_core::base::memory::MemoryPool;
     use std::task::Waker;
     use tokio::io::AsyncReadExt;
@@ -293,7 +281,7 @@ mod tests {
     async fn output_keeps_its_order_and_is_charged_until_it_is_sent() {
         let pool = MemoryPool::new(32 << 20);
         let (socket, mut client) = tokio::io::duplex(70_000);
-        let mut buffer = WriteBuffer::new(permit(1).0, socket, pool.charge(Use::Responses), None);
+        let mut buffer = WriteBuffer::new(socket, pool.charge(Use::Responses), None);
         let mut lengths = [100_000, 900_000, 10, 200_000, 200_000, 300_000, 50_000].into_iter();
         let mut expected = Vec::new();
         let mut received = Vec::with_capacity(2 << 20);
@@ -318,7 +306,7 @@ mod tests {
             let pool = MemoryPool::new(32 << 20);
             let (socket, mut client) = tokio::io::duplex(30_000);
             let charge = pool.charge(Use::Responses);
-            let mut buffer = WriteBuffer::new(permit(1).0, socket, charge, None);
+            let mut buffer = WriteBuffer::new(socket, charge, None);
             let payload = Vec::from_iter((0..251).cycle().take(length));
             let mut expected = Vec::new();
             put_client_frame(&mut expected, &payload);

@@ -1,10 +1,11 @@
 //! A listening socket that is rebound when a reconfiguration changes this server's `server.N` line.
 
-use crate::peers::shared::{IoEvent, Shared};
+use crate::peers::{LinkEvent, Shared};
 use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_runtime::{Accepted, Either, Listener, Runtime, race};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use tokio::sync::mpsc;
 use tracing::{error, info};
 
@@ -22,30 +23,31 @@ pub(crate) struct Port<R: Runtime> {
     listener: R::Listener,
     kind: PortKind,
     own_line: mpsc::UnboundedReceiver<Member>,
+    shared: Arc<Shared<R>>,
 }
 
 impl<R: Runtime> Port<R> {
-    /// `own_line` comes from [`Shared::watch_own_line`].
+    /// `own_line` receives the `server.N` line whenever it changes.
     pub(crate) fn new(
         listener: R::Listener,
         kind: PortKind,
         own_line: mpsc::UnboundedReceiver<Member>,
+        shared: Arc<Shared<R>>,
     ) -> Port<R> {
         Port {
             listener,
             kind,
             own_line,
+            shared,
         }
     }
 
     /// Returns the next connection, or `None` once the server's event loop (the driver) has ended.
-    pub(crate) async fn accept(
-        &mut self,
-        shared: &Shared<R>,
-    ) -> Option<Accepted<R::Read, R::Write>> {
+    pub(crate) async fn accept(&mut self) -> Option<Accepted<R::Read, R::Write>> {
+        let shared = self.shared.clone();
         loop {
             let next = race(self.own_line.recv(), self.listener.accept());
-            match race(shared.link_events.closed(), next).await {
+            match race(shared.events.closed(), next).await {
                 Either::First(()) => return None,
                 Either::Second(Either::First(line)) => {
                     let line = line?;
@@ -58,7 +60,7 @@ impl<R: Runtime> Port<R> {
                              and the files are not rewritten"
                         );
                     } else {
-                        let _ended = shared.link_events.send(IoEvent::PortMoved { line }).await;
+                        let _ended = shared.events.send(LinkEvent::PortMoved { line }).await;
                     }
                 }
                 Either::Second(Either::Second(Ok(accepted))) => return Some(accepted),
@@ -66,7 +68,7 @@ impl<R: Runtime> Port<R> {
                     let now = shared.runtime.now();
                     shared.link_log().not_accepted(now, &error);
                     let at = now.mono.plus_ms(ACCEPT_RETRY_MS);
-                    race(shared.link_events.closed(), shared.runtime.sleep_until(at)).await;
+                    race(shared.events.closed(), shared.runtime.sleep_until(at)).await;
                 }
             }
         }

@@ -1,11 +1,10 @@
 //! Server startup and shutdown: sockets, disk, driver and tasks.
 
-use crate::accept;
 use crate::config::HostConfig;
 use crate::driver::{Driver, Halted};
 use crate::monitor::Monitor;
-use crate::peers::shared::Shared;
 use crate::port::{Port, PortKind};
+use crate::{accept, clients, peers};
 use gamekeeper_core::server::Machine;
 use gamekeeper_runtime::{Either, Listener, Runtime, race};
 use std::convert::Infallible;
@@ -67,37 +66,47 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     let (link_events, links_inbox) = mpsc::channel(QUEUE_MAX);
     let (client_events, clients_inbox) = mpsc::channel(QUEUE_MAX);
     let (alive, mut ended) = mpsc::channel(1);
-    let shared = Arc::new(Shared {
-        runtime,
+    let memory = machine.memory();
+    let clients = Arc::new(clients::Shared {
+        runtime: runtime.clone(),
+        config: config.clone(),
+        events: client_events,
+        memory: memory.clone(),
+        _alive: alive.clone(),
+    });
+    let peers = Arc::new(peers::Shared {
+        runtime: runtime.clone(),
         config,
-        link_events,
-        client_events,
+        events: link_events,
         link_log: Mutex::default(),
         peers: Mutex::default(),
         is_recovering: true.into(),
         known_addresses: Default::default(),
         auth_failures: Default::default(),
-        memory: machine.memory(),
-        ports: Mutex::default(),
         _alive: alive,
     });
-    let runtime = shared.runtime.clone();
-    // A reconfiguration may move the client port before it is open.
-    let own_line = shared.watch_own_line();
-    if let Some((_, mut links)) = links {
-        links.configure_for_links();
-        let links = Port::new(links, PortKind::Quorum, shared.watch_own_line());
-        runtime.spawn("accept-links", accept::links(shared.clone(), links));
-    }
-
     let mut driver = Driver::new(
-        shared.clone(),
+        peers.clone(),
+        memory,
         disk,
         machine,
         monitor,
         links_inbox,
         clients_inbox,
     );
+    // A reconfiguration may move the client port before it is open.
+    let own_line = driver.watch_own_line();
+    if let Some((_, mut listener)) = links {
+        listener.configure_for_links();
+        let port = Port::new(
+            listener,
+            PortKind::Quorum,
+            driver.watch_own_line(),
+            peers.clone(),
+        );
+        runtime.spawn("accept-links", accept::links(peers.clone(), port));
+    }
+
     let mut stopping = false;
     let mut poll = |driver: &mut Driver<R, M, H>, cx: &mut Context<'_>| {
         if !stopping && stop.as_mut().poll(cx).is_ready() {
@@ -114,15 +123,16 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         if let Some(halted) = halted_early.await {
             return Ok(halted);
         }
-        let (client_addr, clients) = listen(&runtime, shared.config.client_addr).await?;
+        let (client_addr, listener) = listen(&runtime, clients.config.client_addr).await?;
         driver.monitor.listening(client_addr, peer_addr);
-        let clients = Port::new(clients, PortKind::Clients, own_line);
-        runtime.spawn("accept-clients", accept::clients(shared.clone(), clients));
+        let port = Port::new(listener, PortKind::Clients, own_line, peers.clone());
+        runtime.spawn("accept-clients", accept::clients(clients.clone(), port));
         Ok(poll_fn(|cx| poll(&mut driver, cx)).await)
     };
     let result = run.await;
-    drop(shared);
     drop(driver);
+    drop(clients);
+    drop(peers);
     let none: Option<Infallible> = ended.recv().await;
     assert!(none.is_none(), "nothing is sent on this channel");
     result

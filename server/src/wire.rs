@@ -12,6 +12,7 @@ use crc32fast::Hasher;
 use gamekeeper_core::base::limits::{DECODED_ACL_ENTRY_BYTES, PENDING_ACL_ENTRIES_MAX};
 use gamekeeper_core::base::memory::{Account, Use};
 use gamekeeper_core::proto::{DecodeError, OpCode, Request, RequestHeader, frame_bytes};
+use std::io;
 use thiserror::Error;
 
 /// Decoding multiplies the size of a list of short paths, operations or ACL entries by about this much.
@@ -29,6 +30,21 @@ pub enum FrameError {
         /// The frame's sequence number, counted from 0.
         sequence: u64,
     },
+}
+
+/// Why reading has ended.
+#[derive(Debug, Error)]
+pub(crate) enum ReadEnd {
+    /// The driver has closed the connection, or the driver has exited.
+    #[error("closed by this server")]
+    ClosedLocally,
+    #[error("closed by the other side")]
+    Eof,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    /// The data is malformed.
+    #[error("{0}")]
+    Wire(#[from] FrameError),
 }
 
 fn describe_length(length: i64) -> String {

@@ -27,7 +27,7 @@ use gamekeeper_core::base::limits::{BUDGET_BYTES_MIN, DISK_RESERVE_BYTES, Limits
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::Accounts;
-use gamekeeper_server::peers::auth::PeerAuth;
+use gamekeeper_server::credentials::PeerAuth;
 use gamekeeper_server::quorum_addr;
 use gamekeeper_tokio::tls::{ClientNames, PeerCertificate, TlsFiles};
 use kerberos::KerberosCfg;

@@ -4,7 +4,7 @@
 
 use super::file::File;
 use super::{ConfigError, Result, invalid, jaas};
-use gamekeeper_server::peers::auth::{Login, PeerAuth};
+use gamekeeper_server::credentials::{Login, PeerAuth};
 use sha2::Sha256;
 use std::collections::BTreeMap;
 use std::fs;

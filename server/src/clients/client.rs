@@ -1,10 +1,11 @@
 //! The event loop's state for a client connection: its socket and its queued requests.
 
-use crate::clients::reader::Frames;
-use crate::clients::slowness::{InputPace, OutputPace};
-use crate::clients::spill::{SpillLimit, lacks_first_bytes};
+use super::read_control::ReadControl;
+use super::reader::Frames;
+use super::slowness::{InputPace, OutputPace};
+use super::spill::{SpillLimit, lacks_first_bytes};
 use crate::outbound::WriteBuffer;
-use crate::peers::shared::ReadEnd;
+use crate::wire::ReadEnd;
 use crate::wire::{is_authentication, is_ping, peek_client_frame, remove_pings, take_client_frame};
 use bytes::Bytes;
 use gamekeeper_core::base::Mono;
@@ -41,7 +42,8 @@ impl Batch {
     }
 }
 
-pub(crate) struct ClientSocket<W> {
+pub(crate) struct Client<W> {
+    pub(crate) control: ReadControl,
     pub(crate) buffer: WriteBuffer<W>,
     pub(crate) addr: SocketAddr,
     pub(crate) account: Account,
@@ -81,7 +83,7 @@ pub(crate) struct ClientSocket<W> {
     frames: u64,
     /// The last write has left bytes that the kernel did not accept.
     pub(crate) is_refused: bool,
-    /// The value of [`ClientSocket::is_full`] that the state machine knows.
+    /// The value of [`Client::is_full`] that the state machine knows.
     pub(crate) was_full: bool,
     /// The client is in the driver's queue of ready clients.
     pub(crate) is_scheduled: bool,
@@ -89,14 +91,16 @@ pub(crate) struct ClientSocket<W> {
     pub(crate) end: Option<ReadEnd>,
 }
 
-impl<W: AsyncWrite + Unpin> ClientSocket<W> {
+impl<W: AsyncWrite + Unpin> Client<W> {
     pub(crate) fn new(
+        control: ReadControl,
         buffer: WriteBuffer<W>,
         addr: SocketAddr,
         account: Account,
         backlog_bytes_max: usize,
-    ) -> ClientSocket<W> {
-        ClientSocket {
+    ) -> Client<W> {
+        Client {
+            control,
             buffer,
             addr,
             sent_frame: false,
@@ -141,7 +145,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
     /// Removes a batch whose frames have all been handled.
     fn remove_batch(&mut self, at: usize) {
         let batch = self.waiting.remove(at).expect("the batch exists");
-        self.buffer.control().handled(batch.bytes);
+        self.control.handled(batch.bytes);
         self.waiting_bytes -= batch.unreserved_bytes();
         self.waiting_charge.set(self.waiting_bytes);
     }
@@ -158,7 +162,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         };
         if limit.is_some() || self.spill_limit.is_some() {
             let has_room = limit.is_some_and(|it| it.has_room(&self.account));
-            self.buffer.control().set_spill_limit(limit, has_room);
+            self.control.set_spill_limit(limit, has_room);
         }
         self.spill_limit = limit;
     }
@@ -166,7 +170,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
     /// True if the client's pings are unread because other connections have taken the room for its spill.
     pub(crate) fn is_denied_spill(&self) -> bool {
         self.spill_limit == Some(SpillLimit::Pool)
-            && self.buffer.control().is_stopped()
+            && self.control.is_stopped()
             && lacks_first_bytes(&self.account)
     }
 
@@ -319,13 +323,8 @@ mod tests {
         others.set(2 * pool.size());
         let addr = SocketAddr::from(([10, 0, 0, 1], 1));
         let account = pool.account(ConnId(1), addr.ip());
-        let buffer = WriteBuffer::new(
-            permit(1).0,
-            tokio::io::sink(),
-            account.charge(Use::Responses),
-            None,
-        );
-        let mut client = ClientSocket::new(buffer, addr, account, 16 << 20);
+        let buffer = WriteBuffer::new(tokio::io::sink(), account.charge(Use::Responses), None);
+        let mut client = Client::new(permit(1).0, buffer, addr, account, 16 << 20);
         let capacity = client
             .response_capacity(900_000)
             .expect("the address holds nothing");

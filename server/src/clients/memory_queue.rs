@@ -4,8 +4,8 @@
 //! room does not block those behind it. One request and one response at a time may exceed the pool.
 //! Otherwise connections that each hold some memory and need more could wait for each other forever.
 
-use crate::clients::client::ClientSocket;
-use crate::clients::slowness::REVIEW_MS;
+use super::client::Client;
+use super::slowness::REVIEW_MS;
 use crate::wire::FrameSize;
 use gamekeeper_core::base::limits::SMALL_RESPONSE_BYTES;
 use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
@@ -38,7 +38,7 @@ impl Need {
     }
 
     /// True if nothing but memory keeps the client waiting.
-    fn is_due<W: AsyncWrite + Unpin>(self, client: &ClientSocket<W>) -> bool {
+    fn is_due<W: AsyncWrite + Unpin>(self, client: &Client<W>) -> bool {
         client.buffer.backlog() == 0
             && match self {
                 Need::Frame(_) => !client.paused && !client.needs_capacity && !client.has_input(),
@@ -78,7 +78,7 @@ impl Shortage {
     }
 
     /// The limit that a client has exceeded, if it must give up its memory.
-    fn blame<W>(&self, client: &ClientSocket<W>) -> Option<Limit> {
+    fn blame<W>(&self, client: &Client<W>) -> Option<Limit> {
         let account = &client.account;
         let limit = if client.input_pace.is_late() {
             Limit::RequestDeadline
@@ -91,7 +91,7 @@ impl Shortage {
             .then_some(limit)
     }
 
-    fn blames_reader<W>(&self, client: &ClientSocket<W>) -> bool {
+    fn blames_reader<W>(&self, client: &Client<W>) -> bool {
         let held = client.account.usage();
         // Requests stay in memory while their client does not read.
         let useful_bytes = if self.concerns_output {
@@ -108,7 +108,7 @@ impl Shortage {
     /// The connections to close: the largest of the largest addresses, until the shortage ends.
     pub(crate) fn choose_victims<W>(
         &self,
-        clients: &BTreeMap<ConnId, ClientSocket<W>>,
+        clients: &BTreeMap<ConnId, Client<W>>,
     ) -> Vec<(ConnId, Limit)> {
         let blamed = clients
             .iter()
@@ -173,7 +173,7 @@ impl MemoryQueue {
     /// Reserves the memory for a client's next frame. Returns false if the client must wait.
     pub(crate) fn grant_frame<W: AsyncWrite + Unpin>(
         &mut self,
-        client: &mut ClientSocket<W>,
+        client: &mut Client<W>,
         size: FrameSize,
     ) -> bool {
         // A connection with a steady pipeline always has requests, long after its overdraft.
@@ -188,7 +188,7 @@ impl MemoryQueue {
         }
         let mut charge = client.account.charge(Use::Requests);
         charge.set(size.reserved_bytes);
-        client.buffer.control().grant(charge);
+        client.control.grant(charge);
         client.input_pace.record_grant();
         true
     }
@@ -196,7 +196,7 @@ impl MemoryQueue {
     /// Returns the capacity for a client's next response, or `None` if the client must wait.
     pub(crate) fn grant_response<W: AsyncWrite + Unpin>(
         &self,
-        client: &mut ClientSocket<W>,
+        client: &mut Client<W>,
         bytes: usize,
     ) -> Option<usize> {
         if let Some(capacity) = client.response_capacity(bytes) {
@@ -227,15 +227,15 @@ impl MemoryQueue {
     pub(crate) fn review<W: AsyncWrite + Unpin>(
         &mut self,
         now: Mono,
-        clients: &mut BTreeMap<ConnId, ClientSocket<W>>,
+        clients: &mut BTreeMap<ConnId, Client<W>>,
     ) -> Review {
         self.review_at = now.plus_ms(REVIEW_MS);
         let mut arriving_bytes = 0;
         for client in clients.values_mut() {
-            client.input_pace.review(client.buffer.control());
+            client.input_pace.review(&client.control);
             if client.is_refused {
                 client.output_pace.review(&client.account.usage());
-            } else if client.buffer.control().partial_bytes().is_some() {
+            } else if client.control.partial_bytes().is_some() {
                 arriving_bytes += client.account.usage()[Use::Requests];
             }
         }
@@ -260,7 +260,7 @@ impl MemoryQueue {
                 continue;
             };
             waiter.reviews += 1;
-            if client.buffer.control().is_stopped() && waiter.reviews <= RENEWED_REVIEWS_MAX {
+            if client.control.is_stopped() && waiter.reviews <= RENEWED_REVIEWS_MAX {
                 review.renewed.push(waiter.conn);
             }
             if waiter.reviews <= DELAYED_REVIEWS || !waiter.need.is_due(client) {

@@ -6,6 +6,59 @@ pub(crate) mod memory_queue;
 pub(crate) mod overflow;
 pub(crate) mod read_control;
 pub(crate) mod reader;
+pub(crate) mod shared;
 pub(crate) mod slots;
 pub(crate) mod slowness;
 pub(crate) mod spill;
+pub(crate) mod task;
+
+pub(crate) use shared::{ClientEvent, Shared};
+
+use client::Client;
+use gamekeeper_core::base::ConnId;
+use gamekeeper_core::base::fair_queue::FairQueue;
+use memory_queue::MemoryQueue;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::io::AsyncWrite;
+
+/// The open connections, and the queues in which they wait.
+pub(crate) struct Clients<W> {
+    pub(crate) table: BTreeMap<ConnId, Client<W>>,
+    /// Clients with requests to handle. Every time slice has the same weight, because the size of a
+    /// request does not predict its CPU time.
+    pub(crate) ready: FairQueue,
+    /// Clients whose next response needs a step of its own. If there is no memory for it when their turn
+    /// comes, they move to `awaiting_memory`.
+    pub(crate) awaiting_capacity: FairQueue,
+    pub(crate) awaiting_memory: MemoryQueue,
+    /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
+    /// other clients.
+    pub(crate) resumed: Vec<ConnId>,
+    /// Clients for which [`Client::is_full`] may have changed.
+    pub(crate) fill_changes: BTreeSet<ConnId>,
+}
+
+impl<W: AsyncWrite + Unpin> Clients<W> {
+    pub(crate) fn new(awaiting_memory: MemoryQueue) -> Clients<W> {
+        Clients {
+            table: BTreeMap::new(),
+            ready: FairQueue::default(),
+            awaiting_capacity: FairQueue::default(),
+            awaiting_memory,
+            resumed: Vec::new(),
+            fill_changes: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a client to the fair queue if it is ready. Call this whenever a client may have
+    /// become ready.
+    pub(crate) fn schedule(&mut self, conn: ConnId) {
+        if let Some(client) = self.table.get_mut(&conn)
+            && !client.is_scheduled
+            && client.is_ready()
+        {
+            client.is_scheduled = true;
+            self.ready.wait(conn, client.addr.ip(), 1);
+        }
+    }
+}

@@ -4,9 +4,9 @@
 //! four-letter command with a short response, the driver responds. Otherwise the connection is
 //! closed. A new connection evicts the oldest one, so idle connections cannot keep monitoring out.
 
-use crate::clients::read_control::permit;
-use crate::peers::shared::{IoEvent, ReadEnd, Shared};
-use crate::wire::FrameError;
+use super::read_control::permit;
+use super::shared::{ClientEvent, Shared};
+use crate::wire::{FrameError, ReadEnd};
 use gamekeeper_core::base::ConnId;
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::VecDeque;
@@ -77,7 +77,7 @@ impl Overflow {
             };
             let (control, permit) = permit(shared.config.read_ahead_bytes);
             let slot = None;
-            let opened = IoEvent::ClientOpened {
+            let opened = ClientEvent::Opened {
                 conn,
                 addr,
                 write,
@@ -86,8 +86,8 @@ impl Overflow {
             };
             let length = i32::from_be_bytes(word).into();
             let end = ReadEnd::Wire(FrameError::Length { length });
-            for event in [opened, IoEvent::ClientGone { conn, end }] {
-                let _ended = shared.client_events.send(event).await;
+            for event in [opened, ClientEvent::Gone { conn, end }] {
+                let _ended = shared.events.send(event).await;
             }
             permit.closed().await;
         });

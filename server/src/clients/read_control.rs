@@ -4,7 +4,7 @@
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
-use crate::clients::spill::SpillLimit;
+use super::spill::SpillLimit;
 use crate::wire::FrameSize;
 use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;

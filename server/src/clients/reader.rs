@@ -6,11 +6,11 @@
 //! full, so a bare header reserves nothing. Under pressure, the driver grants the reservations in the
 //! order of their arrival.
 
-use crate::clients::arrivals::Arrivals;
-use crate::clients::read_control::{ReadAction, ReadPermit};
-use crate::clients::spill::{Spill, SpillStop};
+use super::arrivals::Arrivals;
+use super::read_control::{ReadAction, ReadPermit};
+use super::spill::{Spill, SpillStop};
 use crate::config::HostConfig;
-use crate::peers::shared::ReadEnd;
+use crate::wire::ReadEnd;
 use crate::wire::{ClientFraming, FrameError, FrameSize};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};

@@ -3,7 +3,7 @@
 //! A deadline counts the driver's periodic *reviews* instead of time, so that a pause of this server
 //! is not held against its clients.
 
-use crate::clients::read_control::ReadControl;
+use super::read_control::ReadControl;
 use gamekeeper_core::base::memory::{Usage, Use};
 
 /// The interval between two reviews, in ms.

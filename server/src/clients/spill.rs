@@ -8,7 +8,7 @@
 //!
 //! Spills are charged to the memory pool. If it has no room, the client blocks.
 
-use crate::clients::read_control::READ_AHEAD_BYTES;
+use super::read_control::READ_AHEAD_BYTES;
 use bytes::BufMut;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::collections::VecDeque;

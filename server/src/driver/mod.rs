@@ -22,26 +22,26 @@
 
 mod outputs;
 
-use crate::clients::client::ClientSocket;
+use crate::clients::client::Client;
 use crate::clients::memory_queue::{MemoryQueue, Need};
-use crate::clients::read_control::ReadControl;
 use crate::clients::reader::Frames;
+use crate::clients::{ClientEvent, Clients};
 use crate::lingering::Lingering;
 use crate::log::RateLimiter;
 use crate::monitor::{Flow, Monitor, Report};
 use crate::outbound::WriteBuffer;
 use crate::peers::link::PeerLink;
-use crate::peers::shared::{IoEvent, ReadEnd, Shared};
-use crate::wire::{FrameError, take_peer_frame};
+use crate::peers::read_ahead::ReadControl;
+use crate::peers::{LinkEvent, Shared};
+use crate::wire::{FrameError, ReadEnd, take_peer_frame};
 use bytes::Bytes;
-use gamekeeper_core::base::fair_queue::FairQueue;
-use gamekeeper_core::base::memory::Use;
+use gamekeeper_core::base::memory::{MemoryPool, Use};
 use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::mem;
 use std::ops::RangeInclusive;
@@ -135,6 +135,7 @@ enum DriverEnd {
 /// Runs the state machine and executes its outputs.
 pub(crate) struct Driver<R: Runtime, M, H> {
     shared: Arc<Shared<R>>,
+    memory: MemoryPool,
     disk: R::Disk,
     timer: R::Timer,
     /// The state machine's deadline, refreshed after each step.
@@ -144,9 +145,9 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     pub(crate) monitor: H,
     limiter: RateLimiter,
     /// Events of links between servers.
-    link_events: mpsc::Receiver<IoEvent<R::Write>>,
-    client_events: mpsc::Receiver<IoEvent<R::Write>>,
-    clients: BTreeMap<ConnId, ClientSocket<R::Write>>,
+    link_events: mpsc::Receiver<LinkEvent<R::Write>>,
+    client_events: mpsc::Receiver<ClientEvent<R::Write>>,
+    clients: Clients<R::Write>,
     links: BTreeMap<LinkId, PeerLink<R::Write>>,
     dialling: BTreeMap<LinkId, ReadControl>,
     lingering: Lingering<R::Write>,
@@ -157,24 +158,13 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
     blocked: Vec<SocketId>,
-    /// Clients with requests to handle. Every time slice has the same weight, because the size of a
-    /// request does not predict its CPU time.
-    ready_clients: FairQueue,
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     link_priority: Option<LinkPriority>,
-    /// Clients whose next response needs a step of its own. If there is no memory for it when their turn
-    /// comes, they move to `awaiting_memory`.
-    awaiting_capacity: FairQueue,
-    awaiting_memory: MemoryQueue,
-    /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
-    /// other clients.
-    resumed: Vec<ConnId>,
-    /// Clients for which [`ClientSocket::is_full`] may have changed.
-    fill_changes: BTreeSet<ConnId>,
     /// Inputs for the state machine in the next round, mostly about closed connections.
     reports: Vec<Input>,
-    inbox: Vec<IoEvent<R::Write>>,
+    link_inbox: Vec<LinkEvent<R::Write>>,
+    client_inbox: Vec<ClientEvent<R::Write>>,
     outbox: Outbox,
     /// The earliest time at which memory is reclaimed again.
     reclaim_at: Mono,
@@ -183,25 +173,31 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     io_events: u64,
     started: bool,
     end: Option<DriverEnd>,
+    /// Channels that send this server's `server.N` line to each listener after a reconfiguration
+    /// has changed that line. (A `watch` channel wakes its receivers in a random order, which the
+    /// simulator cannot replay.)
+    ports: Vec<mpsc::UnboundedSender<Member>>,
 }
 
 impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     pub(crate) fn new(
         shared: Arc<Shared<R>>,
+        memory: MemoryPool,
         disk: R::Disk,
         machine: M,
         monitor: H,
-        link_events: mpsc::Receiver<IoEvent<R::Write>>,
-        client_events: mpsc::Receiver<IoEvent<R::Write>>,
+        link_events: mpsc::Receiver<LinkEvent<R::Write>>,
+        client_events: mpsc::Receiver<ClientEvent<R::Write>>,
     ) -> Driver<R, M, H> {
         assert!(shared.config.drain_max > 0, "drain_max must be at least 1");
         Driver {
             timer: shared.runtime.timer(),
             lingering: Lingering::new(shared.config.linger_ms_max),
-            awaiting_memory: MemoryQueue::new(
-                shared.memory.clone(),
+            clients: Clients::new(MemoryQueue::new(
+                memory.clone(),
                 shared.config.client_frame_bytes_max,
-            ),
+            )),
+            memory,
             shared,
             disk,
             deadline: None,
@@ -211,28 +207,32 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             limiter: RateLimiter::default(),
             link_events,
             client_events,
-            clients: BTreeMap::new(),
             links: BTreeMap::new(),
             dialling: BTreeMap::new(),
             port_move: None,
             wants_client_port: false,
             staged: Vec::new(),
             blocked: Vec::new(),
-            ready_clients: FairQueue::default(),
             link_events_taken: 0,
             link_priority: None,
-            awaiting_capacity: FairQueue::default(),
-            resumed: Vec::new(),
-            fill_changes: BTreeSet::new(),
             reports: Vec::new(),
-            inbox: Vec::new(),
+            link_inbox: Vec::new(),
+            client_inbox: Vec::new(),
             outbox: Outbox::new(),
             reclaim_at: Mono(0),
             steps: 0,
             io_events: 0,
             started: false,
             end: None,
+            ports: Vec::new(),
         }
+    }
+
+    /// Adds a channel to `ports`, and returns its receiver.
+    pub(crate) fn watch_own_line(&mut self) -> mpsc::UnboundedReceiver<Member> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.ports.push(sender);
+        receiver
     }
 
     /// Runs until no work is left. Returns `Ready` when the state machine has halted.
@@ -304,9 +304,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             // A channel registers the waker only when it is polled while empty, so the driver may
             // sleep only after a round without any event.
             let was_idle = before == (self.steps, self.io_events);
-            let has_ready = serves_clients && !self.ready_clients.is_empty();
-            let has_reports = !self.reports.is_empty() || !self.fill_changes.is_empty();
-            if was_idle && !has_ready && self.resumed.is_empty() && !has_reports {
+            let has_ready = serves_clients && !self.clients.ready.is_empty();
+            let has_reports = !self.reports.is_empty() || !self.clients.fill_changes.is_empty();
+            if was_idle && !has_ready && self.clients.resumed.is_empty() && !has_reports {
                 return;
             }
         }
@@ -349,11 +349,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     /// Reports the sockets that have become full or have drained. A drained socket waits for its
     /// client's turn, because notifications would otherwise refill it and block the requests again.
     fn report_fill_changes(&mut self, now: Now) {
-        if self.fill_changes.is_empty() {
+        if self.clients.fill_changes.is_empty() {
             return;
         }
-        for conn in mem::take(&mut self.fill_changes) {
-            if let Some(client) = self.clients.get_mut(&conn)
+        for conn in mem::take(&mut self.clients.fill_changes) {
+            if let Some(client) = self.clients.table.get_mut(&conn)
                 && let is_full = client.is_full()
                 && (is_full || !client.is_scheduled)
                 && mem::replace(&mut client.was_full, is_full) != is_full
@@ -364,34 +364,35 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn take_link_events(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut inbox = mem::take(&mut self.inbox);
+        let mut inbox = mem::take(&mut self.link_inbox);
         let drain_max = self.shared.config.drain_max;
         let polled = self.link_events.poll_recv_many(cx, &mut inbox, drain_max);
-        self.handle_io_events(inbox);
-        matches!(polled, Poll::Ready(count) if count == drain_max)
+        self.handle_events(&mut inbox, Self::handle_link_event);
+        self.link_inbox = inbox;
+        polled == Poll::Ready(drain_max)
     }
 
     /// Queues client requests. `serve_clients` handles them.
     fn take_client_events(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut inbox = mem::take(&mut self.inbox);
+        let mut inbox = mem::take(&mut self.client_inbox);
         let drain_max = self.shared.config.drain_max;
         let polled = (self.client_events).poll_recv_many(cx, &mut inbox, drain_max);
-        self.handle_io_events(inbox);
-        for conn in mem::take(&mut self.resumed) {
-            self.schedule_client(conn);
+        self.handle_events(&mut inbox, Self::handle_client_event);
+        self.client_inbox = inbox;
+        for conn in mem::take(&mut self.clients.resumed) {
+            self.clients.schedule(conn);
         }
-        matches!(polled, Poll::Ready(count) if count == drain_max)
+        polled == Poll::Ready(drain_max)
     }
 
-    fn handle_io_events(&mut self, mut events: Vec<IoEvent<R::Write>>) {
+    fn handle_events<E>(&mut self, events: &mut Vec<E>, handle: impl Fn(&mut Self, Now, E)) {
         // Read the clock after the events have arrived. Otherwise a leader could record a heartbeat
         // as received before it was sent.
         let now = self.shared.runtime.now();
         for event in events.drain(..) {
             self.io_events += 1;
-            self.handle_io_event(now, event);
+            handle(self, now, event);
         }
-        self.inbox = events;
     }
 
     /// Serves clients with queued requests. Returns true if requests remain.
@@ -399,23 +400,23 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let round_ends = now.mono.plus_ms(budget_ms);
         let mut bytes = 0;
         while bytes < CLIENT_BYTES_PER_ROUND && now.mono < round_ends {
-            let Some(conn) = self.ready_clients.take_next() else {
+            let Some(conn) = self.clients.ready.take_next() else {
                 return false;
             };
             bytes += self.serve_client(&mut now, conn);
         }
-        !self.ready_clients.is_empty()
+        !self.clients.ready.is_empty()
     }
 
     /// Passes a client's requests to the state machine until the time slice ends, the state machine
     /// pauses or closes the connection, or the queue is empty. Returns the bytes handled.
     fn serve_client(&mut self, now: &mut Now, conn: ConnId) -> usize {
-        let share_ns = CLIENT_MS_PER_ROUND * NS_PER_MS / (self.ready_clients.len() as u64 + 1);
+        let share_ns = CLIENT_MS_PER_ROUND * NS_PER_MS / (self.clients.ready.len() as u64 + 1);
         let slice_ns = share_ns.clamp(*TIME_SLICE_NS.start(), *TIME_SLICE_NS.end());
         let slice_ends = Mono(now.mono.0 + slice_ns);
         let mut bytes = 0;
         while bytes < TIME_SLICE_BYTES && now.mono < slice_ends {
-            let Some(client) = self.clients.get_mut(&conn) else {
+            let Some(client) = self.clients.table.get_mut(&conn) else {
                 return bytes;
             };
             let input = if client.take_ping() {
@@ -434,14 +435,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.step(*now, input);
             *now = self.shared.runtime.now();
         }
-        if let Some(client) = self.clients.get_mut(&conn) {
+        if let Some(client) = self.clients.table.get_mut(&conn) {
             client.is_scheduled = false;
             if client.was_full != client.is_full() {
-                self.fill_changes.insert(conn);
+                self.clients.fill_changes.insert(conn);
                 self.report_fill_changes(*now);
             }
             self.report_arrival(*now, conn);
-            self.schedule_client(conn);
+            self.clients.schedule(conn);
             if self.end_client(*now, conn) {
                 *now = self.shared.runtime.now();
             }
@@ -451,46 +452,52 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
 
     /// Resumes the deferred responses. Returns true if work remains.
     fn grant_capacity(&mut self) -> bool {
-        if self.awaiting_capacity.is_empty() {
+        if self.clients.awaiting_capacity.is_empty() {
             return false;
         }
         let mut now = self.shared.runtime.now();
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        let mut left = self.awaiting_capacity.len();
-        let waiters = self.awaiting_memory.waiters.len();
+        let mut left = self.clients.awaiting_capacity.len();
+        let waiters = self.clients.awaiting_memory.waiters.len();
         while left > 0 && now.mono < round_ends {
             left -= 1;
-            let conn = self.awaiting_capacity.take_next().expect("just counted");
-            let Some(client) = self.clients.get(&conn) else {
+            let conn = self
+                .clients
+                .awaiting_capacity
+                .take_next()
+                .expect("just counted");
+            let Some(client) = self.clients.table.get(&conn) else {
                 continue;
             };
             match client.response_capacity(client.needed_bytes) {
                 Some(capacity) => now = self.resume_response(now, conn, capacity),
                 None => self
+                    .clients
                     .awaiting_memory
                     .push(conn, Need::Response(client.needed_bytes)),
             }
         }
-        left > 0 || self.awaiting_memory.waiters.len() > waiters
+        left > 0 || self.clients.awaiting_memory.waiters.len() > waiters
     }
 
     /// Serves the waiting clients for which there is memory now. Returns true if the time ran out.
     fn grant_memory(&mut self) -> bool {
-        if self.awaiting_memory.waiters.is_empty() {
+        if self.clients.awaiting_memory.waiters.is_empty() {
             return false;
         }
         let mut now = self.shared.runtime.now();
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        let mut waiters = mem::take(&mut self.awaiting_memory.waiters);
+        let mut waiters = mem::take(&mut self.clients.awaiting_memory.waiters);
         waiters.retain(|waiter| {
-            let Some(client) = self.clients.get_mut(&waiter.conn) else {
+            let Some(client) = self.clients.table.get_mut(&waiter.conn) else {
                 return false;
             };
             match waiter.need {
-                Need::Frame(size) => !self.awaiting_memory.grant_frame(client, size),
+                Need::Frame(size) => !self.clients.awaiting_memory.grant_frame(client, size),
                 Need::Response(_) if now.mono >= round_ends => true,
                 Need::Response(bytes) => {
-                    let Some(capacity) = self.awaiting_memory.grant_response(client, bytes) else {
+                    let Some(capacity) = self.clients.awaiting_memory.grant_response(client, bytes)
+                    else {
                         return true;
                     };
                     now = self.resume_response(now, waiter.conn, capacity);
@@ -498,43 +505,32 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 }
             }
         });
-        self.awaiting_memory.waiters = waiters;
+        self.clients.awaiting_memory.waiters = waiters;
         now.mono >= round_ends
     }
 
     /// Lets the state machine produce a deferred response, and returns the time afterwards.
     fn resume_response(&mut self, now: Now, conn: ConnId, capacity: usize) -> Now {
         self.clients
+            .table
             .get_mut(&conn)
             .expect("the client is waiting")
             .needs_capacity = false;
         self.step(now, Input::ClientScheduled { conn, capacity });
-        if let Some(client) = self.clients.get_mut(&conn) {
+        if let Some(client) = self.clients.table.get_mut(&conn) {
             client.buffer.end_unused_overdraft();
         }
         self.end_client(now, conn);
         self.shared.runtime.now()
     }
 
-    /// Adds a client to the fair queue if it is ready. Call this whenever a client may have
-    /// become ready.
-    fn schedule_client(&mut self, conn: ConnId) {
-        if let Some(client) = self.clients.get_mut(&conn)
-            && !client.is_scheduled
-            && client.is_ready()
-        {
-            client.is_scheduled = true;
-            self.ready_clients.wait(conn, client.addr.ip(), 1);
-        }
-    }
-
     /// Closes a connection whose read side has ended, once its earlier requests are handled, and
     /// returns whether it did. The client may still be reading, so buffered responses are sent.
     fn end_client(&mut self, now: Now, conn: ConnId) -> bool {
-        if !self.clients.get(&conn).is_some_and(ClientSocket::has_ended) {
+        if !self.clients.table.get(&conn).is_some_and(Client::has_ended) {
             return false;
         }
-        let mut client = self.clients.remove(&conn).expect("checked above");
+        let mut client = self.clients.table.remove(&conn).expect("checked above");
         let mut rest = None;
         match client.end.take().expect("reading has ended") {
             ReadEnd::Wire(error) => rest = self.handle_frame_error(now, &mut client, error),
@@ -544,6 +540,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {}
         }
+        drop(client.control);
         self.lingering
             .add(now.mono, client.buffer.into_outgoing(), rest);
         self.step(now, Input::ClientClosed { conn });
@@ -587,6 +584,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         self.lingering.expire(now.mono);
         if self
+            .clients
             .awaiting_memory
             .deadline()
             .is_some_and(|at| at <= now.mono)
@@ -607,61 +605,71 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.lingering.deadline(),
             self.link_priority.map(LinkPriority::end),
         );
-        let own = earlier(own, self.awaiting_memory.deadline());
+        let own = earlier(own, self.clients.awaiting_memory.deadline());
         if let Some(at) = earlier(self.deadline, own) {
             self.timer.arm(at);
         }
     }
 
-    fn handle_io_event(&mut self, now: Now, event: IoEvent<R::Write>) {
+    fn handle_client_event(&mut self, now: Now, event: ClientEvent<R::Write>) {
         match event {
-            IoEvent::ClientOpened {
+            ClientEvent::Opened {
                 conn,
                 addr,
                 write,
                 control,
                 slot,
             } => {
-                let account = self.shared.memory.account(conn, addr.ip());
-                let buffer = WriteBuffer::new(control, write, account.charge(Use::Responses), slot);
-                let client = ClientSocket::new(
+                let account = self.memory.account(conn, addr.ip());
+                let buffer = WriteBuffer::new(
+                    write,
+                    account.charge(Use::Responses),
+                    slot.map(|it| it as _),
+                );
+                let client = Client::new(
+                    control,
                     buffer,
                     addr,
                     account,
                     self.shared.config.client_backlog_bytes_max,
                 );
-                let previous = self.clients.insert(conn, client);
+                let previous = self.clients.table.insert(conn, client);
                 assert!(previous.is_none(), "{conn:?} was opened twice");
                 self.step(now, Input::ClientOpened { conn, addr });
             }
-            IoEvent::ClientFrames {
+            ClientEvent::Frames {
                 conn,
                 frames,
                 received,
                 has_arrival,
             } => self.client_frames(now, conn, frames, received, has_arrival),
-            IoEvent::ClientActive { conn } => {
-                if self.clients.contains_key(&conn) {
+            ClientEvent::Active { conn } => {
+                if self.clients.table.contains_key(&conn) {
                     self.step(now, Input::ClientActive { conn });
                 }
             }
-            IoEvent::ClientNeedsMemory { conn, size } => {
-                self.awaiting_memory.push(conn, Need::Frame(size))
+            ClientEvent::NeedsMemory { conn, size } => {
+                self.clients.awaiting_memory.push(conn, Need::Frame(size))
             }
-            IoEvent::ClientGone { conn, end } => {
-                let Some(client) = self.clients.get_mut(&conn) else {
+            ClientEvent::Gone { conn, end } => {
+                let Some(client) = self.clients.table.get_mut(&conn) else {
                     return;
                 };
                 let may_be_command = matches!(end, ReadEnd::Wire(_)) && !client.sent_frame;
                 client.end = Some(end);
                 if may_be_command {
                     // A four-letter command waits in the fair queue like a request.
-                    self.ready_clients.wait(conn, client.addr.ip(), 1);
+                    self.clients.ready.wait(conn, client.addr.ip(), 1);
                 } else {
                     self.end_client(now, conn);
                 }
             }
-            IoEvent::LinkUp {
+        }
+    }
+
+    fn handle_link_event(&mut self, now: Now, event: LinkEvent<R::Write>) {
+        match event {
+            LinkEvent::Up {
                 link,
                 peer,
                 kind,
@@ -674,10 +682,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let Some(control) = control.or_else(|| self.dialling.remove(&link)) else {
                     return;
                 };
-                let charge = || self.shared.memory.charge(Use::Replication);
-                let buffer = WriteBuffer::new(control, write, charge(), None);
+                let charge = || self.memory.charge(Use::Replication);
+                let buffer = WriteBuffer::new(write, charge(), None);
                 let quantum_bytes = self.shared.config.link_quantum_bytes;
-                let up = PeerLink::new(peer, buffer, cipher, charge(), quantum_bytes);
+                let up = PeerLink::new(peer, control, buffer, cipher, charge(), quantum_bytes);
                 let previous = self.links.insert(link, up);
                 assert!(previous.is_none(), "{link:?} was opened twice");
                 debug!(%peer, ?link, ?kind, "peer link established");
@@ -689,17 +697,17 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 };
                 self.step(now, input);
             }
-            IoEvent::LinkFrames { link, frames } => {
+            LinkEvent::Frames { link, frames } => {
                 self.link_frames(now, link, frames);
                 self.record_link_progress();
             }
-            IoEvent::LinkGone { link } => {
+            LinkEvent::Gone { link } => {
                 let known = self.links.remove(&link).is_some();
                 if self.dialling.remove(&link).is_some() || known {
                     self.step(now, Input::LinkDown { link });
                 }
             }
-            IoEvent::PortMoved { line } => {
+            LinkEvent::PortMoved { line } => {
                 let moved = self.port_move.take_if(|port_move| {
                     port_move.ports_left -= usize::from(port_move.line == line);
                     port_move.ports_left == 0
@@ -716,7 +724,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     fn handle_frame_error(
         &mut self,
         now: Now,
-        client: &mut ClientSocket<R::Write>,
+        client: &mut Client<R::Write>,
         error: FrameError,
     ) -> Option<Box<dyn Report>> {
         if let FrameError::Length { length } = error
@@ -751,7 +759,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         received: Mono,
         has_arrival: bool,
     ) {
-        let Some(client) = self.clients.get_mut(&conn) else {
+        let Some(client) = self.clients.table.get_mut(&conn) else {
             return;
         };
         client.received(frames, received);
@@ -762,13 +770,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let subject = subject.to_string();
             self.step(now, Input::ClientCertified { conn, subject });
         }
-        self.schedule_client(conn);
+        self.clients.schedule(conn);
         self.report_arrival(now, conn);
     }
 
     /// Reports that frames have arrived, unless the client's next turn may still handle one.
     fn report_arrival(&mut self, now: Now, conn: ConnId) {
-        if let Some(client) = self.clients.get_mut(&conn)
+        if let Some(client) = self.clients.table.get_mut(&conn)
             && !client.is_scheduled
             && mem::take(&mut client.has_arrival)
         {
@@ -789,7 +797,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if batch.is_empty() {
             return self.step(now, Input::LinkActive { link });
         }
-        up.buffer.control().handled(batch.len());
+        up.control.handled(batch.len());
         while let Some(up) = self.links.get_mut(&link)
             && let Some((kind, payload)) = take_peer_frame(&mut batch)
         {

@@ -17,138 +17,17 @@
 //! The layout is in `docs/FORMATS.md`. In ZooKeeper: `SaslQuorumAuthLearner` and
 //! `SaslQuorumAuthServer`, which use DIGEST-MD5 and do not protect later messages.
 
-use crate::peers::hello::{HELLO_BYTES, Hello, LinkError};
-use crate::peers::records::RecordCipher;
-use gamekeeper_core::base::{Mono, Now, ServerId};
+use super::error::{AuthError, LinkError};
+use super::hello::{HELLO_BYTES, Hello};
+use super::records::RecordCipher;
+use crate::credentials::{Block, Login, PeerAuth, hash_of, keyed};
+use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::service::clients::throttle::{FAILURE_MS, Throttle};
-use hmac::{Hmac, KeyInit, Mac};
-use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
-use std::fmt;
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use thiserror::Error;
+use std::sync::{Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
-/// A nonce, a hash, a proof or a key.
-type Block = [u8; 32];
-
-/// Why password authentication failed.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub(crate) enum AuthError {
-    #[error(
-        "server {0} did not authenticate, but this server has quorum.auth.serverRequireSasl=true: \
-         set quorum.auth.learnerRequireSasl=true on every server"
-    )]
-    Required(ServerId),
-    #[error(
-        "server {0} requires authentication: set quorum.auth.enableSasl=true and \
-         quorum.auth.learnerRequireSasl=true on this server"
-    )]
-    Demanded(ServerId),
-    #[error(
-        "server {0} does not have quorum.auth.enableSasl=true: set it on every server before \
-         quorum.auth.learnerRequireSasl"
-    )]
-    Disabled(ServerId),
-    #[error(
-        "authentication of server {0} failed: its QuorumLearner user is not in this server's \
-         QuorumServer section"
-    )]
-    UnknownUser(ServerId),
-    #[error(
-        "authentication of server {peer} failed: its password for user {user} differs from the one \
-         in this server's QuorumServer section"
-    )]
-    WrongPassword { peer: ServerId, user: String },
-    #[error(
-        "the peer closed the connection during authentication: check that its QuorumServer section \
-         has the user {0} with this server's password"
-    )]
-    Rejected(String),
-    #[error("the peer does not know the password of user {0}: check which host has its address")]
-    Impostor(String),
-    #[error("too many failed authentications from this address; the login was not checked")]
-    Throttled,
-}
-
-/// A user name and the key that is derived from its password.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Login {
-    pub user: String,
-    pub key: [u8; 32],
-}
-
-/// Omits the key.
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Login").field(&self.user).finish()
-    }
-}
-
-/// The settings of a server that has `quorum.auth.enableSasl`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PeerAuth {
-    /// The logins that this server accepts, by the hash of the user name.
-    accepted: BTreeMap<Block, Login>,
-    /// The login with which this server dials; `None` without `quorum.auth.learnerRequireSasl`.
-    pub login: Option<Login>,
-    /// `quorum.auth.serverRequireSasl`: a peer that dials this server must authenticate.
-    pub is_required: bool,
-    nonces: Nonces,
-}
-
-impl PeerAuth {
-    /// Creates the settings for the first step of a rolling switch to passwords: the server accepts
-    /// these logins, but dials without a password and does not require one from its peers. `seed`
-    /// must be secret, random and different in every process.
-    pub fn new(accepted: impl IntoIterator<Item = Login>, seed: [u8; 32]) -> PeerAuth {
-        let by_hash = |login: Login| (hash_of(&login.user), login);
-        PeerAuth {
-            accepted: accepted.into_iter().map(by_hash).collect(),
-            login: None,
-            is_required: false,
-            nonces: Nonces {
-                seed,
-                count: Arc::default(),
-            },
-        }
-    }
-}
-
-/// Generates unpredictable nonces. Clones share the counter, so they never repeat a nonce.
-#[derive(Clone)]
-struct Nonces {
-    seed: Block,
-    count: Arc<AtomicU64>,
-}
-
-impl Nonces {
-    /// Generates a nonce. The time is mixed in, so that nonces differ even if the process is
-    /// resumed twice from one VM snapshot.
-    fn generate(&self, now: Now) -> Block {
-        let mut mac = keyed(&self.seed);
-        mac.update(&self.count.fetch_add(1, Ordering::Relaxed).to_be_bytes());
-        mac.update(&now.mono.0.to_be_bytes());
-        mac.update(&now.wall_ms.to_be_bytes());
-        mac.finalize().into_bytes().into()
-    }
-}
-
-impl PartialEq for Nonces {
-    fn eq(&self, other: &Nonces) -> bool {
-        self.seed == other.seed
-    }
-}
-
-impl Eq for Nonces {}
-
-impl fmt::Debug for Nonces {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Nonces")
-    }
-}
 
 /// Limits the failed authentications of each source address, to the same rate as for clients.
 #[derive(Debug, Default)]
@@ -174,14 +53,6 @@ impl Failures {
         }
         check().inspect_err(|_| throttle.charge(addr, FAILURE_MS, now))
     }
-}
-
-fn keyed(key: &[u8]) -> Hmac<Sha256> {
-    Hmac::new_from_slice(key).expect("HMAC accepts a key of any length")
-}
-
-fn hash_of(user: &str) -> Block {
-    Sha256::digest(user).into()
 }
 
 /// The keys of one end of a link. Both are `None` if the link is not authenticated by password.

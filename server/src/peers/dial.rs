@@ -1,21 +1,22 @@
 //! Connects to peers. Each dial is a separate task with a timeout, so an unreachable peer never
 //! delays a connection to another (ZOOKEEPER-822).
 
-use crate::clients::read_control::ReadPermit;
+use super::addresses::KnownAddresses;
+use super::auth::{self, LinkKeys};
+use super::error::LinkError;
+use super::hello::Hello;
+use super::read_ahead::ReadPermit;
+use super::reader::read_link;
+use super::records::RecordReader;
+use super::shared::{LinkEvent, Shared};
 use crate::config::HostConfig;
-use crate::peers::auth::{self, LinkKeys};
-use crate::peers::hello::{Hello, LinkError};
-use crate::peers::reader::read_link;
-use crate::peers::records::RecordReader;
-use crate::peers::shared::{IoEvent, Shared};
 use gamekeeper_core::base::{LinkId, ServerId};
 use gamekeeper_runtime::{Either, Runtime, race};
-use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 /// Checks that the peer's certificate names `peer` or the host of one of its `addresses`. Succeeds
@@ -75,12 +76,12 @@ pub(crate) async fn dial<R: Runtime>(
         Either::Second(Ok(halves)) => halves,
         Either::Second(Err((addr, error))) => {
             shared.link_log().failed(peer, &addr, &error);
-            let _ = shared.link_events.send(IoEvent::LinkGone { link }).await;
+            let _ = shared.events.send(LinkEvent::Gone { link }).await;
             return;
         }
     };
     shared.link_log().connected(peer);
-    let up = IoEvent::LinkUp {
+    let up = LinkEvent::Up {
         link,
         peer,
         kind: hello.kind,
@@ -89,7 +90,7 @@ pub(crate) async fn dial<R: Runtime>(
         control: None,
         cipher: keys.send,
     };
-    if shared.link_events.send(up).await.is_ok() {
+    if shared.events.send(up).await.is_ok() {
         let read = RecordReader::new(read, keys.receive);
         read_link(&shared, read, permit, link, peer).await;
     }
@@ -101,30 +102,6 @@ const RESOLVE_WAIT_MS: u64 = 100;
 /// How long a connection attempt runs before the name's next address is tried too, ms. This is the
 /// "Connection Attempt Delay" of RFC 8305.
 const ATTEMPT_DELAY_MS: u64 = 50;
-
-/// For each peer, the name that was last dialled successfully.
-#[derive(Default)]
-pub(crate) struct KnownAddresses(Mutex<BTreeMap<ServerId, Resolved>>);
-
-struct Resolved {
-    name: Arc<str>,
-    /// The address that last worked comes first.
-    addrs: Vec<SocketAddr>,
-}
-
-impl KnownAddresses {
-    fn get(&self, peer: ServerId, name: &Arc<str>) -> Vec<SocketAddr> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.get(&peer).filter(|known| known.name == *name);
-        known.map_or_else(Vec::new, |known| known.addrs.clone())
-    }
-
-    fn set(&self, peer: ServerId, name: &Arc<str>, addrs: Vec<SocketAddr>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = name.clone();
-        all.insert(peer, Resolved { name, addrs });
-    }
-}
 
 async fn look_up<R: Runtime>(
     runtime: &R,

@@ -2,14 +2,14 @@
 //!
 //! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong
 //! address. The ensemble is identified by the status message that follows. The hello does not
-//! authenticate the peer; [`crate::peers::auth`] and TLS do. The layout is in `docs/FORMATS.md`, and
+//! authenticate the peer; passwords and TLS do. The layout is in `docs/FORMATS.md`, and
 //! is the same in every release.
 
-use crate::peers::auth::AuthError;
+use crate::config::HostConfig;
 use bytes::{Buf, BufMut};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
-use std::{fmt, io};
+use std::fmt;
 use thiserror::Error;
 
 /// The first bytes of a hello.
@@ -100,56 +100,19 @@ pub enum HelloError {
     Method(u8),
 }
 
-/// Why a link to a peer could not be established.
-#[derive(Debug, Error)]
-pub(crate) enum LinkError {
-    #[error("{0}")]
-    Io(io::Error),
-    #[error("the peer closed the connection; if it is a member of this ensemble, check its log")]
-    Closed,
-    #[error("timed out after {0} ms")]
-    Timeout(u64),
-    #[error("the DNS lookup timed out after {0} ms")]
-    LookupTimeout(u64),
-    /// The peer's hello was rejected.
-    #[error("{0}")]
-    Hello(#[from] HelloError),
-    #[error("{0}")]
-    Auth(#[from] AuthError),
-    /// The certificate does not name the peer. It may belong to another server or to a client.
-    #[error(
-        "the peer's certificate names {named}, but the certificate of server {peer} must name \
-         {host} or server.{peer} (ssl.quorum.hostnameVerification=false disables this check)"
-    )]
-    Certificate {
-        peer: ServerId,
-        host: String,
-        named: String,
-    },
-}
-
-impl From<io::Error> for LinkError {
-    fn from(error: io::Error) -> LinkError {
-        match error.kind() {
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => LinkError::Closed,
-            _ => LinkError::Io(error),
-        }
-    }
-}
-
-impl LinkError {
-    /// Whether the error indicates misconfiguration. Timeouts and closed connections are routine.
-    pub(crate) fn is_misconfiguration(&self) -> bool {
-        match self {
-            LinkError::Timeout(_) | LinkError::LookupTimeout(_) | LinkError::Closed => false,
-            // A TLS error, such as a rejected certificate.
-            LinkError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            LinkError::Hello(_) | LinkError::Auth(_) | LinkError::Certificate { .. } => true,
-        }
-    }
-}
-
 impl Hello {
+    /// The hello with which a server dials another.
+    pub(crate) fn dialling(config: &HostConfig, to: ServerId, kind: LinkKind) -> Hello {
+        Hello {
+            dialled: true,
+            from: config.me,
+            to,
+            kind,
+            authenticates: (config.peer_auth.as_ref()).is_some_and(|auth| auth.login.is_some()),
+            versions: Versions::SUPPORTED,
+        }
+    }
+
     pub fn encode(&self) -> [u8; HELLO_BYTES] {
         let mut bytes = [0; HELLO_BYTES];
         let mut out = &mut bytes[..];

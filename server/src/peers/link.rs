@@ -5,8 +5,9 @@
 //! parts. A heartbeat therefore waits behind one quantum and the socket's own buffer, however much data
 //! is in flight.
 
+use super::read_ahead::ReadControl;
+use super::records::RecordCipher;
 use crate::outbound::WriteBuffer;
-use crate::peers::records::RecordCipher;
 use crate::wire::{FrameError, FrameKind, PEER_HEADER_BYTES, put_peer_frame};
 use bytes::{Bytes, BytesMut};
 use gamekeeper_core::base::ServerId;
@@ -19,6 +20,7 @@ use tokio::io::AsyncWrite;
 
 pub(crate) struct PeerLink<W> {
     pub(crate) peer: ServerId,
+    pub(crate) control: ReadControl,
     /// Never empty while `queue` has a message, so the driver keeps writing.
     pub(crate) buffer: WriteBuffer<W>,
     sequence: u64,
@@ -44,6 +46,7 @@ pub(crate) struct PeerLink<W> {
 impl<W: AsyncWrite + Unpin> PeerLink<W> {
     pub(crate) fn new(
         peer: ServerId,
+        control: ReadControl,
         buffer: WriteBuffer<W>,
         cipher: Option<RecordCipher>,
         charge: Charge,
@@ -52,6 +55,7 @@ impl<W: AsyncWrite + Unpin> PeerLink<W> {
         assert!(quantum_bytes > 0, "link_quantum_bytes must be at least 1");
         PeerLink {
             peer,
+            control,
             buffer,
             sequence: 0,
             cipher,
@@ -189,15 +193,22 @@ impl<W: AsyncWrite + Unpin> PeerLink<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::read_control::permit;
+    use crate::peers::read_ahead::permit;
     use crate::wire::{PeerFraming, take_peer_frame};
     use gamekeeper_core::base::memory::{MemoryPool, Use};
     use std::task::Waker;
 
     fn link(pool: &MemoryPool, quantum_bytes: usize) -> PeerLink<Vec<u8>> {
         let charge = || pool.charge(Use::Replication);
-        let buffer = WriteBuffer::new(permit(1).0, Vec::new(), charge(), None);
-        PeerLink::new(ServerId(2), buffer, None, charge(), quantum_bytes)
+        let buffer = WriteBuffer::new(Vec::new(), charge(), None);
+        PeerLink::new(
+            ServerId(2),
+            permit(1).0,
+            buffer,
+            None,
+            charge(),
+            quantum_bytes,
+        )
     }
 
     fn pool() -> MemoryPool {

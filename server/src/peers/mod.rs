@@ -1,11 +1,29 @@
 //! Links between servers.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `accept`, `dial`, `addresses` | establish a link |
+//! | [`hello`], `auth`, `records` | the handshake, password authentication, and encryption |
+//! | `pending` | limits the connections that have not completed the hello |
+//! | `reader`, `read_ahead` | the task that turns received bytes into batches of frames |
+//! | `link` | the driver's end, which sends data in parts so that heartbeats can overtake it |
+//! | `shared` | what the tasks share, and their events for the driver |
+//! | `error`, `log` | failures |
+//! | `probe` | reads the status of peers for offline commands |
 
-pub mod auth;
+pub(crate) mod accept;
+mod addresses;
+mod auth;
 pub(crate) mod dial;
+mod error;
 pub mod hello;
 pub(crate) mod link;
+mod log;
 pub(crate) mod pending;
 pub(crate) mod probe;
-pub(crate) mod reader;
-pub(crate) mod records;
-pub(crate) mod shared;
+pub(crate) mod read_ahead;
+mod reader;
+mod records;
+mod shared;
+
+pub(crate) use shared::{LinkEvent, Shared};

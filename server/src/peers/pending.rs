@@ -5,7 +5,7 @@
 //! the per-address limit, that is the oldest connection from the same address. For the total limit,
 //! it is the oldest connection from a non-member's address, if there is one.
 
-use crate::peers::shared::Shared;
+use super::shared::Shared;
 use gamekeeper_core::base::{Mono, ServerId};
 use gamekeeper_runtime::Runtime;
 use std::collections::{BTreeMap, VecDeque};

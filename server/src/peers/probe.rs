@@ -1,10 +1,12 @@
 //! Reads the status of other servers, without taking part in their election.
 
+use super::addresses::KnownAddresses;
+use super::auth::{self, Failures, LinkKeys};
+use super::dial::{Established, connect, within};
+use super::error::LinkError;
+use super::hello::{HELLO_BYTES, Hello, HelloError};
+use super::records::RecordReader;
 use crate::config::HostConfig;
-use crate::peers::auth::{self, Failures, LinkKeys};
-use crate::peers::dial::{Established, KnownAddresses, connect, within};
-use crate::peers::hello::{HELLO_BYTES, Hello, HelloError, LinkError};
-use crate::peers::records::RecordReader;
 use crate::wire::PEER_HEADER_BYTES;
 use bytes::Buf;
 use gamekeeper_core::base::{LinkKind, ServerId};
@@ -24,7 +26,7 @@ pub async fn probe<R: Runtime>(
     to: ServerId,
     address: &Arc<str>,
 ) -> Result<Arc<Status>, String> {
-    let hello = config.hello(to, LinkKind::Election);
+    let hello = Hello::dialling(config, to, LinkKind::Election);
     let known = KnownAddresses::default();
     let connected = connect(runtime, config, &known, hello, address, || ()).await;
     let Established {

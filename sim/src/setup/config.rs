@@ -16,7 +16,7 @@ use gamekeeper_core::service::auth::Accounts;
 use gamekeeper_core::service::proposer::reconfig::MemberConfig;
 use gamekeeper_core::service::{ServiceConfig, TimeoutBounds};
 use gamekeeper_server::HostConfig;
-use gamekeeper_server::peers::auth::{Login, PeerAuth};
+use gamekeeper_server::credentials::{Login, PeerAuth};
 use gamekeeper_workload::{SASL_USERS, Server, WorkloadSpec, super_identity};
 use gamekeeper_world::random::{RandomStream, fork};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -1,5 +1,5 @@
 //! Checks the dependencies between the crates of the workspace against `docs/ARCHITECTURE.md`, and
-//! those between the modules of this crate.
+//! those between the modules of this crate and of `server`.
 
 use gamekeeper_testing::imports::Crate;
 use serde::Deserialize;
@@ -103,6 +103,19 @@ fn modules_of_a_layer_of_the_simulator_form_no_cycle() {
     let sim = Crate::read("sim");
     let cycles = SIM_LAYERS
         .map(|layer| sim.imports_in(&[layer]).cycles())
+        .concat();
+    assert!(cycles.is_empty(), "{cycles:#?}");
+}
+
+#[test]
+fn clients_and_peers_of_the_server_are_separate_and_form_no_cycle() {
+    let server = Crate::read("server");
+    let imports = server.imports_in(&[]);
+    // Both orders must hold, so that neither side imports the other.
+    imports.assert_layers(&["outbound", "clients", "peers", "driver"]);
+    imports.assert_layers(&["outbound", "peers", "clients", "driver"]);
+    let cycles = ["clients", "peers"]
+        .map(|side| server.imports_in(&[side]).cycles())
         .concat();
     assert!(cycles.is_empty(), "{cycles:#?}");
 }

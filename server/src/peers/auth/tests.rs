@@ -3,7 +3,7 @@
 use super::*;
 use crate::peers::hello::{HelloError, Versions};
 use crate::peers::records::RecordReader;
-use gamekeeper_core::base::LinkKind;
+use gamekeeper_core::base::{LinkKind, ServerId};
 use gamekeeper_core::service::clients::throttle::BURST_MS;
 use tokio::io::{DuplexStream, duplex, split};
 
