@@ -4,7 +4,7 @@
 //! simulator it checks invariants, writes the trace and crashes servers at chosen points ("between
 //! append and sync").
 
-use gamekeeper_core::base::{Event, Now};
+use gamekeeper_core::base::{Event, Inconsistency, Now};
 use gamekeeper_core::server::{Input, Output, Server};
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -66,6 +66,12 @@ pub trait Monitor: Send + 'static {
     ) -> Option<(Box<dyn Report>, Option<Input>)> {
         let _ = (word, server, now);
         None
+    }
+
+    /// Called whenever the driver yields. `check` verifies the state of all client connections, which
+    /// is too slow for production.
+    fn yielding(&mut self, check: impl FnOnce() -> Result<(), Inconsistency>) {
+        let _ = check;
     }
 
     /// Called with the number of inputs that the state machine has handled since the last call.

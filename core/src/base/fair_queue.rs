@@ -65,7 +65,7 @@ impl FairQueue {
         inventory.add("fair_queue.last", Owner::Address, last.keys());
     }
 
-    pub(crate) fn conns(&self) -> impl Iterator<Item = ConnId> {
+    pub fn conns(&self) -> impl Iterator<Item = ConnId> {
         self.waiting.keys().map(|(_, conn)| *conn)
     }
 }

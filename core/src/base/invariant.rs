@@ -15,13 +15,13 @@ pub struct Inconsistency {
 
 impl Inconsistency {
     /// Adds the connection, session or address whose state is inconsistent.
-    pub(crate) fn about(mut self, subject: impl Debug) -> Inconsistency {
+    pub fn about(mut self, subject: impl Debug) -> Inconsistency {
         self.details += &format!(", for {subject:?}");
         self
     }
 }
 
-pub(crate) fn require(invariant: &'static str, is_true: bool) -> Result<(), Inconsistency> {
+pub fn require(invariant: &'static str, is_true: bool) -> Result<(), Inconsistency> {
     if is_true {
         return Ok(());
     }
@@ -29,7 +29,7 @@ pub(crate) fn require(invariant: &'static str, is_true: bool) -> Result<(), Inco
     Err(Inconsistency { invariant, details })
 }
 
-pub(crate) fn require_eq<T: PartialEq + Debug>(
+pub fn require_eq<T: PartialEq + Debug>(
     invariant: &'static str,
     stored: T,
     recomputed: T,

@@ -484,7 +484,7 @@ impl Charge {
     }
 
     /// Checks that this is the charge for `bytes`.
-    pub(crate) fn check(&self, invariant: &'static str, bytes: usize) -> Result<(), Inconsistency> {
+    pub fn check(&self, invariant: &'static str, bytes: usize) -> Result<(), Inconsistency> {
         require_eq(
             invariant,
             self.bytes,

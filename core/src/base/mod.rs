@@ -6,7 +6,7 @@ pub mod event;
 pub mod fair_queue;
 pub mod feature_level;
 pub mod ids;
-pub(crate) mod invariant;
+pub mod invariant;
 mod inventory;
 pub mod io;
 mod limit;

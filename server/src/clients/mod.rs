@@ -17,7 +17,8 @@ pub(crate) use shared::{ClientEvent, Shared};
 use client::Client;
 use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::fair_queue::FairQueue;
-use memory_queue::MemoryQueue;
+use gamekeeper_core::base::invariant::{Inconsistency, require};
+use memory_queue::{MemoryQueue, Need};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::io::AsyncWrite;
 
@@ -48,6 +49,35 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
             resumed: Vec::new(),
             fill_changes: BTreeSet::new(),
         }
+    }
+
+    /// Checks that each client is in the queues that will wake it.
+    pub(crate) fn check_invariants(&self) -> Result<(), Inconsistency> {
+        let ready = BTreeSet::from_iter(self.ready.conns().chain(self.resumed.iter().copied()));
+        let waiters = self
+            .awaiting_memory
+            .waiters
+            .iter()
+            .filter(|it| matches!(it.need, Need::Response(_)));
+        let deferred = BTreeSet::from_iter(
+            waiters
+                .map(|it| it.conn)
+                .chain(self.awaiting_capacity.conns()),
+        );
+        for (conn, client) in &self.table {
+            // With more output, readiness depends on the pool, and the next write looks again.
+            let is_ready =
+                client.is_ready() && client.buffer.backlog() < client.account.pool().small_bytes();
+            require(
+                "a ready client is scheduled",
+                !is_ready || ready.contains(conn),
+            )?;
+            require(
+                "a deferred response is queued",
+                client.needs_capacity == deferred.contains(conn),
+            )?;
+        }
+        Ok(())
     }
 
     /// Adds a client to the fair queue if it is ready. Call this whenever a client may have

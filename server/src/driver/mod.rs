@@ -246,7 +246,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         match &self.end {
             Some(DriverEnd::Halted(halted)) => Poll::Ready(halted.clone()),
-            Some(DriverEnd::Crashed) | None => Poll::Pending,
+            Some(DriverEnd::Crashed) => Poll::Pending,
+            None => {
+                self.monitor.yielding(|| self.clients.check_invariants());
+                Poll::Pending
+            }
         }
     }
 

@@ -178,6 +178,7 @@ invariants! {
     #[strum(serialize = "recorder")]
     Recorder(Always, "the recorded history is well-formed", "a bug in the recorder, not in the servers"),
 
-    // The server's own check comes last, because independent evidence is clearer.
+    // The server's own checks come last, because independent evidence is clearer.
     ServerConsistent(Always, "a server's sums, indexes and memory charges match its state, and nothing waits in it without a reason", "a code path that changes a connection or a queue, but not what is derived from it"),
+    DriverConsistent(Always, "a server's event loop charges the input that it holds, and has queued or woken every client that can proceed", "a change to a client connection that was not settled"),
 }

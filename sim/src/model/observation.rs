@@ -122,6 +122,8 @@ pub enum Fact<'a> {
     },
     /// The event loop has taken all frames from the readers, and served all the clients that it can.
     Idle,
+    /// The event loop has checked its client connections, and has found this inconsistency.
+    DriverChecked(Option<&'a str>),
     ReachedCrashPoint,
     /// The process has ended by itself, or at its crash point.
     Exited,

@@ -6,7 +6,7 @@ use super::stream::ProcessStream;
 use super::trigger_events::TriggerEvents;
 use crate::model::inspection::Inspection;
 use crate::model::observation::{Fact, Observation};
-use gamekeeper_core::base::{Event, Now};
+use gamekeeper_core::base::{Event, Inconsistency, Now};
 use gamekeeper_core::members::Members;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_server::{Flow, Monitor, Query};
@@ -14,6 +14,10 @@ use gamekeeper_world::{HostId, World};
 use std::mem::take;
 use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
+
+/// The event loop checks itself once in this many polls. The number is prime, so that a short cycle
+/// of polls is sampled at each of its positions.
+const SAMPLE_POLLS: u64 = 17;
 
 pub struct ServerMonitor {
     stream: ProcessStream,
@@ -26,6 +30,7 @@ pub struct ServerMonitor {
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
     waker: Option<Waker>,
+    polls: u64,
 }
 
 impl ServerMonitor {
@@ -47,6 +52,7 @@ impl ServerMonitor {
             progress: CrashProgress::default(),
             rewritten: None,
             waker: None,
+            polls: 0,
         }
     }
 }
@@ -121,6 +127,14 @@ impl Monitor for ServerMonitor {
         self.stream.report(Fact::ReachedCrashPoint);
         self.commands.signal(Signal::CrashPoint(self.stream.server));
         Flow::Crash
+    }
+
+    fn yielding(&mut self, check: impl FnOnce() -> Result<(), Inconsistency>) {
+        self.polls += 1;
+        if self.polls.is_multiple_of(SAMPLE_POLLS) {
+            let found = check().err().map(|it| it.to_string());
+            self.stream.report(Fact::DriverChecked(found.as_deref()));
+        }
     }
 
     fn stepped(&mut self, steps: u64) -> Flow {

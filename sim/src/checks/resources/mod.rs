@@ -5,6 +5,7 @@ mod bounded_pings;
 mod bounded_step;
 mod bounded_window;
 mod bounded_work;
+mod driver_consistent;
 mod leader_limits;
 mod memory_audit;
 mod memory_charged;
