@@ -13,9 +13,6 @@ use tokio::io::AsyncWrite;
 
 /// The capacity in bytes to which a larger buffer is shrunk once it is empty.
 const STAGED_KEPT_BYTES: usize = 64 << 10;
-/// Output is kept in chunks of about this size, in bytes, so that it is never moved and its memory is
-/// freed as it is sent. A longer response becomes a chunk without being copied.
-const CHUNK_BYTES: usize = 256 << 10;
 
 /// Counts a client toward the connection limits until it is dropped.
 pub(crate) type Slot = Arc<dyn Send + Sync>;
@@ -23,7 +20,10 @@ pub(crate) type Slot = Arc<dyn Send + Sync>;
 /// Unsent bytes and their socket.
 pub(crate) struct Outgoing<W> {
     write: W,
+    /// Output is kept in chunks, so that it is never moved and its memory is freed as it is sent.
     chunks: VecDeque<Bytes>,
+    /// The length at which `staged` becomes a chunk. A longer response becomes one without being copied.
+    seal_bytes: usize,
     /// The total length of `chunks`.
     chunk_bytes: usize,
     /// The output after the last chunk.
@@ -47,7 +47,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     /// Appends to the unsent bytes.
     pub(crate) fn append<T>(&mut self, put: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let result = put(&mut self.staged);
-        if self.staged.len() >= CHUNK_BYTES {
+        if self.staged.len() >= self.seal_bytes {
             self.seal_staged();
         }
         self.update_charge();
@@ -150,7 +150,12 @@ pub(crate) struct WriteBuffer<W> {
 }
 
 impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
-    pub(crate) fn new(write: W, charge: Charge, slot: Option<Slot>) -> WriteBuffer<W> {
+    pub(crate) fn new(
+        write: W,
+        charge: Charge,
+        chunk_bytes: usize,
+        slot: Option<Slot>,
+    ) -> WriteBuffer<W> {
         WriteBuffer {
             outgoing: Outgoing {
                 write,
@@ -158,6 +163,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
                 written: 0,
                 chunks: VecDeque::new(),
                 chunk_bytes: 0,
+                seal_bytes: chunk_bytes,
                 is_flushed: true,
                 charge,
                 _slot: slot,
@@ -226,7 +232,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
 
     /// Like [`WriteBuffer::stage`], for the payload of a frame to a client.
     pub(crate) fn stage_client_frame(&mut self, payload: Bytes) -> bool {
-        if payload.len() < CHUNK_BYTES {
+        if payload.len() < self.outgoing.seal_bytes {
             return self.stage(|out| put_client_frame(out, &payload));
         }
         put_client_length(&mut self.outgoing.staged, payload.len());
@@ -277,11 +283,13 @@ mod tests {
     use std::task::Waker;
     use tokio::io::AsyncReadExt;
 
+    const CHUNK_BYTES: usize = 256 << 10;
+
     #[tokio::test]
     async fn output_keeps_its_order_and_is_charged_until_it_is_sent() {
         let pool = MemoryPool::new(32 << 20);
         let (socket, mut client) = tokio::io::duplex(70_000);
-        let mut buffer = WriteBuffer::new(socket, pool.charge(Use::Responses), None);
+        let mut buffer = WriteBuffer::new(socket, pool.charge(Use::Responses), CHUNK_BYTES, None);
         let mut lengths = [100_000, 900_000, 10, 200_000, 200_000, 300_000, 50_000].into_iter();
         let mut expected = Vec::new();
         let mut received = Vec::with_capacity(2 << 20);
@@ -306,7 +314,7 @@ mod tests {
             let pool = MemoryPool::new(32 << 20);
             let (socket, mut client) = tokio::io::duplex(30_000);
             let charge = pool.charge(Use::Responses);
-            let mut buffer = WriteBuffer::new(socket, charge, None);
+            let mut buffer = WriteBuffer::new(socket, charge, CHUNK_BYTES, None);
             let payload = Vec::from_iter((0..251).cycle().take(length));
             let mut expected = Vec::new();
             put_client_frame(&mut expected, &payload);

@@ -1,5 +1,6 @@
 //! Server startup and shutdown: sockets, disk, driver and tasks.
 
+use crate::clients::{Clients, Thresholds};
 use crate::config::HostConfig;
 use crate::driver::{Driver, Halted};
 use crate::monitor::Monitor;
@@ -67,11 +68,13 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     let (client_events, clients_inbox) = mpsc::channel(QUEUE_MAX);
     let (alive, mut ended) = mpsc::channel(1);
     let memory = machine.memory();
+    let limits = Arc::new(Thresholds::new(&memory, &config));
     let clients = Arc::new(clients::Shared {
         runtime: runtime.clone(),
         config: config.clone(),
         events: client_events,
         memory: memory.clone(),
+        limits: limits.clone(),
         _alive: alive.clone(),
     });
     let peers = Arc::new(peers::Shared {
@@ -87,7 +90,7 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     });
     let mut driver = Driver::new(
         peers.clone(),
-        memory,
+        Clients::new(memory, limits),
         disk,
         machine,
         monitor,

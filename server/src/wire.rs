@@ -9,14 +9,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
-use gamekeeper_core::base::limits::{DECODED_ACL_ENTRY_BYTES, PENDING_ACL_ENTRIES_MAX};
-use gamekeeper_core::base::memory::{Account, Use};
 use gamekeeper_core::proto::{DecodeError, OpCode, Request, RequestHeader, frame_bytes};
 use std::io;
 use thiserror::Error;
-
-/// Decoding multiplies the size of a list of short paths, operations or ACL entries by about this much.
-const LIST_FACTOR: usize = 10;
 
 /// Why a stream cannot be read further.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -93,50 +88,10 @@ impl ClientFraming {
     }
 }
 
-/// The memory of a client's long frame, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FrameSize {
-    /// The length, with the header.
-    pub(crate) bytes: usize,
-    /// An estimate for the decoded request, which is charged until the request is decoded.
-    pub(crate) reserved_bytes: usize,
-}
-
-impl FrameSize {
-    /// True if the connection has room for this frame. Within the first bytes of an address only the
-    /// payload counts, because one host could otherwise stop the long lists of all others.
-    pub(crate) fn fits(self, account: &Account) -> bool {
-        self.reserved_bytes <= account.room(Use::Requests)
-            || self.bytes <= size_of::<i32>() + account.first_room(Use::Requests)
-    }
-
-    /// Sizes a frame of `bytes` by the opcode in `start`, which begins with the frame's length.
-    pub(crate) fn new(start: &[u8], bytes: usize, pool_bytes: usize) -> FrameSize {
-        let op = start
-            .get(size_of::<i32>()..)
-            .and_then(|payload| RequestHeader::split(payload).ok())
-            .and_then(|(header, _)| OpCode::from_wire(header.op));
-        let decoded_bytes = match op {
-            Some(OpCode::Multi | OpCode::MultiRead | OpCode::SetWatches | OpCode::SetWatches2) => {
-                LIST_FACTOR * bytes
-            }
-            Some(
-                OpCode::Create
-                | OpCode::Create2
-                | OpCode::CreateContainer
-                | OpCode::CreateTtl
-                | OpCode::SetAcl,
-            ) => {
-                (LIST_FACTOR * bytes).min(bytes + PENDING_ACL_ENTRIES_MAX * DECODED_ACL_ENTRY_BYTES)
-            }
-            Some(_) | None => bytes,
-        };
-        FrameSize {
-            bytes,
-            // With a raised `jute.maxbuffer`, one estimate could otherwise take the room of all responses.
-            reserved_bytes: decoded_bytes.min(pool_bytes / 4).max(bytes),
-        }
-    }
+/// The opcode of a request whose first bytes, from its length on, are `start`.
+pub(crate) fn peek_op(start: &[u8]) -> Option<OpCode> {
+    let (header, _) = RequestHeader::split(start.get(size_of::<i32>()..)?).ok()?;
+    OpCode::from_wire(header.op)
 }
 
 /// Removes the first frame from a batch that [`ClientFraming`] has checked.

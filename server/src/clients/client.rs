@@ -1,23 +1,21 @@
 //! The event loop's state for a client connection: its socket and its queued requests.
 
+use super::policy::{
+    self, Holder, InputPace, Need, OutputPace, READ_BYTES_MIN, SpillLimit, Thresholds,
+};
 use super::read_control::ReadControl;
 use super::reader::Frames;
-use super::slowness::{InputPace, OutputPace};
-use super::spill::{SpillLimit, lacks_first_bytes};
+use super::spill;
 use crate::outbound::WriteBuffer;
 use crate::wire::ReadEnd;
 use crate::wire::{is_authentication, is_ping, peek_client_frame, remove_pings, take_client_frame};
 use bytes::Bytes;
-use gamekeeper_core::base::Mono;
-use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, immediate_response_bytes, unread_bytes};
 use gamekeeper_core::base::memory::{Account, Charge, Use};
+use gamekeeper_core::base::{ConnId, Mono};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::io::AsyncWrite;
-
-/// The response bytes that a client must read per session timeout to count as alive while its
-/// requests are blocked and no ping arrives, for example because its spill is full.
-const READ_BYTES_MIN: usize = 64 << 10;
 
 /// The memory of a [`Batch`] in addition to its frames, in bytes.
 const BATCH_BYTES: usize = 128;
@@ -56,15 +54,14 @@ pub(crate) struct Client<W> {
     pub(crate) paused: bool,
     /// The pause has lasted until a periodic check. Most pauses are shorter, and need no spill.
     pub(crate) is_stalled: bool,
-    spill_limit: Option<SpillLimit>,
+    pub(super) spill_limit: Option<SpillLimit>,
     /// Bytes have arrived since the state machine last learned that the client is active.
     pub(crate) has_arrival: bool,
     /// The client is in one of the driver's queues, because its next response is deferred.
     pub(crate) needs_capacity: bool,
     /// The least capacity that the deferred response needs, in bytes.
     pub(crate) needed_bytes: usize,
-    /// Limit on the bytes that wait to be written to the client.
-    backlog_bytes_max: usize,
+    limits: Arc<Thresholds>,
     /// Bytes that the client has read since its progress was last reported.
     read: usize,
     /// Queued requests, in order. The queue is bounded by the reader's read-ahead limit.
@@ -97,7 +94,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         buffer: WriteBuffer<W>,
         addr: SocketAddr,
         account: Account,
-        backlog_bytes_max: usize,
+        limits: Arc<Thresholds>,
     ) -> Client<W> {
         Client {
             control,
@@ -115,7 +112,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             account,
             input_pace: InputPace::default(),
             output_pace: OutputPace::default(),
-            backlog_bytes_max,
+            limits,
             read: 0,
             waiting: VecDeque::new(),
             scanned: 0,
@@ -161,17 +158,34 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             self.is_stalled.then_some(SpillLimit::Short)
         };
         if limit.is_some() || self.spill_limit.is_some() {
-            let has_room = limit.is_some_and(|it| it.has_room(&self.account));
+            let has_room = limit.is_some_and(|it| spill::has_room(it, &self.account, &self.limits));
             self.control.set_spill_limit(limit, has_room);
         }
         self.spill_limit = limit;
     }
 
-    /// True if the client's pings are unread because other connections have taken the room for its spill.
-    pub(crate) fn is_denied_spill(&self) -> bool {
-        self.spill_limit == Some(SpillLimit::Pool)
-            && self.control.is_stopped()
-            && lacks_first_bytes(&self.account)
+    pub(super) fn holder(&self, conn: ConnId) -> Holder {
+        let held = self.account.usage();
+        Holder {
+            conn,
+            held_bytes: held.total(),
+            input_bytes: held[Use::ReadAhead] + held[Use::Requests],
+            spilled_bytes: held[Use::Spills],
+            address_bytes: self.account.address_usage().total(),
+            is_refused: self.is_refused,
+            is_spill_full: self.spill_limit == Some(SpillLimit::Pool) && self.control.is_stopped(),
+            is_late_sender: self.input_pace.is_late(),
+            is_late_reader: self.output_pace.is_late(),
+        }
+    }
+
+    /// True if nothing but memory keeps the client waiting.
+    pub(super) fn is_due(&self, need: Need) -> bool {
+        self.buffer.backlog() == 0
+            && match need {
+                Need::Frame(_) => !self.paused && !self.needs_capacity && !self.has_input(),
+                Need::Response(_) => true,
+            }
     }
 
     /// True if requests wait for the state machine.
@@ -192,7 +206,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             !self.waiting.is_empty()
         };
         (has_input || self.pings > 0)
-            && self.buffer.backlog() <= unread_bytes(self.backlog_bytes_max)
+            && self.buffer.backlog() <= self.limits.unread_bytes_max
             && (self.has_memory() || self.is_ping_next())
     }
 
@@ -206,10 +220,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
 
     /// Whether notifications must stay in the state machine's event log, which all clients share.
     pub(crate) fn is_full(&self) -> bool {
-        self.buffer.backlog()
-            > self
-                .account
-                .limit_output(immediate_response_bytes(self.backlog_bytes_max))
+        self.buffer.backlog() > self.account.limit_output(self.limits.full_bytes)
             && (self.is_refused || self.buffer.is_gated() || !self.has_capacity())
     }
 
@@ -232,11 +243,11 @@ impl<W: AsyncWrite + Unpin> Client<W> {
 
     /// Whether the client may get more output before it has read what it has.
     fn has_capacity(&self) -> bool {
-        self.buffer.backlog() <= unread_bytes(self.backlog_bytes_max) && self.has_memory()
+        self.buffer.backlog() <= self.limits.unread_bytes_max && self.has_memory()
     }
 
     fn has_memory(&self) -> bool {
-        self.buffer.backlog() < self.account.pool().small_bytes()
+        self.buffer.backlog() < self.limits.small_bytes
             || !self.buffer.is_overdraft() && self.account.has_ample_room(Use::Responses)
     }
 
@@ -249,24 +260,10 @@ impl<W: AsyncWrite + Unpin> Client<W> {
 
     /// Whether another frame of this length fits within the backlog limit.
     pub(crate) fn admits_frame(&mut self, frame_bytes: usize) -> bool {
-        // Only a read that a write has overtaken, and that has grown since, is this large without a grant.
-        if frame_bytes > unread_bytes(self.backlog_bytes_max) / 4
-            && self.account.pool().is_overdrawn()
-            && !self.buffer.is_overdraft()
-            && frame_bytes > self.account.room(Use::Responses) + SMALL_RESPONSE_BYTES
-        {
-            return false;
-        }
-        let backlog_bytes_max = if self.has_memory() {
-            self.backlog_bytes_max
-        } else {
-            // Even when memory is exhausted, allow for the responses that the state machine sends
-            // without waiting for memory: those that were unread when a request was accepted, and
-            // those that were reserved since.
-            2 * unread_bytes(self.backlog_bytes_max)
-                + 2 * immediate_response_bytes(self.backlog_bytes_max)
-        };
-        self.buffer.admits_frame(frame_bytes, backlog_bytes_max)
+        let is_overdrawn = self.account.pool().is_overdrawn() && !self.buffer.is_overdraft();
+        let overdrawn_room = is_overdrawn.then(|| self.account.room(Use::Responses));
+        policy::backlog_limit(frame_bytes, self.has_memory(), overdrawn_room, &self.limits)
+            .is_some_and(|limit| self.buffer.admits_frame(frame_bytes, limit))
     }
 
     /// Records that the client has read `bytes`. Returns true if the state machine must be
@@ -323,8 +320,19 @@ mod tests {
         others.set(2 * pool.size());
         let addr = SocketAddr::from(([10, 0, 0, 1], 1));
         let account = pool.account(ConnId(1), addr.ip());
-        let buffer = WriteBuffer::new(tokio::io::sink(), account.charge(Use::Responses), None);
-        let mut client = Client::new(permit(1).0, buffer, addr, account, 16 << 20);
+        let buffer = WriteBuffer::new(
+            tokio::io::sink(),
+            account.charge(Use::Responses),
+            256 << 10,
+            None,
+        );
+        let mut client = Client::new(
+            permit(1).0,
+            buffer,
+            addr,
+            account,
+            Thresholds::of(&pool).into(),
+        );
         let capacity = client
             .response_capacity(900_000)
             .expect("the address holds nothing");

@@ -4,26 +4,32 @@ pub(crate) mod arrivals;
 pub(crate) mod client;
 pub(crate) mod memory_queue;
 pub(crate) mod overflow;
+pub(crate) mod policy;
 pub(crate) mod read_control;
 pub(crate) mod reader;
 pub(crate) mod shared;
 pub(crate) mod slots;
-pub(crate) mod slowness;
 pub(crate) mod spill;
 pub(crate) mod task;
 
+pub(crate) use policy::Thresholds;
 pub(crate) use shared::{ClientEvent, Shared};
 
 use client::Client;
-use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::fair_queue::FairQueue;
 use gamekeeper_core::base::invariant::{Inconsistency, require};
-use memory_queue::{MemoryQueue, Need};
+use gamekeeper_core::base::memory::MemoryPool;
+use gamekeeper_core::base::{ConnId, Limit};
+use memory_queue::MemoryQueue;
+use policy::{Need, Shortage};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tokio::io::AsyncWrite;
 
 /// The open connections, and the queues in which they wait.
 pub(crate) struct Clients<W> {
+    pub(crate) pool: MemoryPool,
+    pub(crate) limits: Arc<Thresholds>,
     pub(crate) table: BTreeMap<ConnId, Client<W>>,
     /// Clients with requests to handle. Every time slice has the same weight, because the size of a
     /// request does not predict its CPU time.
@@ -40,15 +46,30 @@ pub(crate) struct Clients<W> {
 }
 
 impl<W: AsyncWrite + Unpin> Clients<W> {
-    pub(crate) fn new(awaiting_memory: MemoryQueue) -> Clients<W> {
+    pub(crate) fn new(pool: MemoryPool, limits: Arc<Thresholds>) -> Clients<W> {
         Clients {
             table: BTreeMap::new(),
             ready: FairQueue::default(),
             awaiting_capacity: FairQueue::default(),
-            awaiting_memory,
+            awaiting_memory: MemoryQueue::new(pool.clone(), limits.clone()),
+            pool,
+            limits,
             resumed: Vec::new(),
             fill_changes: BTreeSet::new(),
         }
+    }
+
+    /// See [`policy::victims`].
+    pub(crate) fn victims(&self, shortage: &Shortage) -> Vec<(ConnId, Limit)> {
+        let holders = Vec::from_iter(self.table.iter().map(|(conn, it)| it.holder(*conn)));
+        policy::victims(&holders, shortage, &self.limits)
+    }
+
+    /// See [`policy::spill_victim`].
+    pub(crate) fn spill_victim(&self) -> Option<ConnId> {
+        let spilling = self.table.iter().filter(|(_, it)| it.spill_limit.is_some());
+        let holders = Vec::from_iter(spilling.map(|(conn, it)| it.holder(*conn)));
+        policy::spill_victim(&holders, &self.limits)
     }
 
     /// Checks that each client is in the queues that will wake it.

@@ -4,8 +4,7 @@
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control stops
 //! the reader, so no frame is read once the connection has left the driver's tables.
 
-use super::spill::SpillLimit;
-use crate::wire::FrameSize;
+use super::policy::{FrameSize, SpillLimit};
 use gamekeeper_core::base::memory::Charge;
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -52,7 +51,7 @@ impl ReadState {
 
 /// What the reader must do next.
 #[derive(Debug)]
-pub(crate) enum ReadAction {
+pub(super) enum ReadAction {
     Read,
     Spill(SpillLimit),
     Shrink,
@@ -89,7 +88,7 @@ impl ReadControl {
 
     /// Sets how much the reader may spill while it may not read. Without room for another chunk, it
     /// still fills its last one.
-    pub(crate) fn set_spill_limit(&self, limit: Option<SpillLimit>, has_room: bool) {
+    pub(super) fn set_spill_limit(&self, limit: Option<SpillLimit>, has_room: bool) {
         let mut state = lock(&self.0);
         let was_stopped = !state.may_read() && state.allowed_spill().is_none();
         state.spill_limit = limit;
@@ -168,7 +167,7 @@ impl ReadPermit {
 
     /// Records the size of the incomplete frame, which is about to reserve its memory.
     pub(crate) fn record_size(&self, size: FrameSize) {
-        lock(&self.0).is_inflated = size.reserved_bytes > 2 * size.bytes;
+        lock(&self.0).is_inflated = size.is_inflated();
     }
 
     /// Stops reading until the driver grants memory.
@@ -183,7 +182,7 @@ impl ReadPermit {
 
     /// Pending while the read-ahead limit is reached and the reader has nothing else to do.
     /// `ahead_max` can lower that limit.
-    pub(crate) fn poll_action(&self, cx: &mut Context<'_>, ahead_max: usize) -> Poll<ReadAction> {
+    pub(super) fn poll_action(&self, cx: &mut Context<'_>, ahead_max: usize) -> Poll<ReadAction> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
         state.ahead_limit = state.ahead_max.min(ahead_max);

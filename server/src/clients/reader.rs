@@ -7,15 +7,16 @@
 //! order of their arrival.
 
 use super::arrivals::Arrivals;
+use super::policy::{self, FrameSize, Room, Thresholds};
 use super::read_control::{ReadAction, ReadPermit};
 use super::spill::{Spill, SpillStop};
-use crate::config::HostConfig;
 use crate::wire::ReadEnd;
-use crate::wire::{ClientFraming, FrameError, FrameSize};
+use crate::wire::{ClientFraming, FrameError, peek_op};
 use bytes::Bytes;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::mem::replace;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
@@ -46,8 +47,7 @@ pub(crate) struct ClientReader<R> {
     reservation: Option<Charge>,
     /// The bytes between the buffer and the socket.
     spill: Spill,
-    buffer_bytes_min: usize,
-    buffer_bytes_max: usize,
+    limits: Arc<Thresholds>,
     /// Length of the next frame as far as it is known. An error is held back until the frames before
     /// it have been returned.
     next: Result<usize, FrameError>,
@@ -59,22 +59,20 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         read: R,
         permit: ReadPermit,
         account: Account,
-        config: &HostConfig,
+        limits: Arc<Thresholds>,
     ) -> ClientReader<R> {
-        let (buffer_bytes_min, buffer_bytes_max) = config.read_buffer_bytes;
         ClientReader {
             read: Arrivals::new(read),
             permit,
             framing: ClientFraming {
-                bytes_max: config.client_frame_bytes_max,
+                bytes_max: limits.frame_bytes_max,
             },
-            buffer: Vec::with_capacity(buffer_bytes_min),
+            buffer: Vec::with_capacity(limits.buffer_bytes_min),
             read_ahead: account.charge(Use::ReadAhead),
             reservation: None,
-            spill: Spill::new(account.clone()),
+            spill: Spill::new(account.clone(), limits.clone()),
             account,
-            buffer_bytes_min,
-            buffer_bytes_max,
+            limits,
             next: Ok(0),
             is_first_frame: true,
         }
@@ -91,7 +89,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
                     } else {
                         &self.buffer
                     };
-                    let size = FrameSize::new(start, frame_bytes, self.account.pool().size());
+                    let size = FrameSize::new(peek_op(start), frame_bytes, &self.limits);
                     self.permit.record_size(size);
                     if !self.try_reserve(size) {
                         self.read.skip_waiting();
@@ -128,7 +126,8 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     }
 
     fn is_next_short(&self) -> bool {
-        self.next.is_ok_and(|bytes| bytes <= self.buffer_bytes_max)
+        self.next
+            .is_ok_and(|bytes| bytes <= self.limits.buffer_bytes_max)
     }
 
     fn is_full(&self) -> bool {
@@ -137,23 +136,24 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
 
     /// The pool's limit on the bytes that the driver has not handled.
     fn ahead_bytes_max(&self) -> usize {
-        if self.reservation.is_some() || self.account.has_ample_room(Use::ReadAhead) {
-            usize::MAX
-        } else {
-            self.account.pool().small_bytes()
-        }
+        policy::read_ahead_limit(
+            self.reservation.is_some(),
+            self.account.has_ample_room(Use::ReadAhead),
+            &self.limits,
+        )
     }
 
-    /// True if the pool allows a larger buffer. Such buffers get only a small part of it, because the
-    /// frames that fit into them are decoded without a reservation.
     fn has_room_to_grow(&self) -> bool {
-        let pool = self.account.pool();
-        self.account.has_ample_room(Use::ReadAhead)
-            && pool.usage()[Use::ReadAhead] < pool.size() / 32
+        policy::may_grow(
+            self.account.has_ample_room(Use::ReadAhead),
+            self.account.pool().usage()[Use::ReadAhead],
+            &self.limits,
+        )
     }
 
     fn try_reserve(&mut self, size: FrameSize) -> bool {
-        let has_room = !self.account.pool().is_under_pressure() && size.fits(&self.account);
+        let has_room = !self.account.pool().is_under_pressure()
+            && size.fits(Room::of(&self.account, Use::Requests));
         if has_room {
             let mut charge = self.account.charge(Use::Requests);
             charge.set(size.reserved_bytes);
@@ -174,7 +174,7 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
         // Short frames are also charged for the copy that is on its way to the driver.
         let copies = if self.is_next_short() { 2 } else { 1 };
         self.read_ahead
-            .set(copies * (bytes - self.buffer_bytes_min));
+            .set(copies * (bytes - self.limits.buffer_bytes_min));
         self.reallocate(bytes);
     }
 
@@ -186,11 +186,12 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
     /// Frees the unused part of the buffer. A little space remains, so that the frame asks for memory
     /// again only if its client sends more.
     fn shrink(&mut self) {
-        let bytes = (self.buffer.len() + 1).next_multiple_of(self.buffer_bytes_min);
-        // Without a bound, parts that wait for their rest could fill the pool, and none would complete.
-        let pool = self.account.pool();
-        let may_lapse = bytes <= 4 * self.buffer_bytes_min
-            || pool.usage()[Use::ReadAhead] + bytes <= pool.size() / 6;
+        let bytes = (self.buffer.len() + 1).next_multiple_of(self.limits.buffer_bytes_min);
+        let may_lapse = policy::may_lapse(
+            bytes,
+            self.account.pool().usage()[Use::ReadAhead],
+            &self.limits,
+        );
         if (self.reservation.is_none() || may_lapse) && bytes < self.buffer.capacity() {
             self.resize(bytes);
         }
@@ -217,19 +218,23 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
             .read(found.whole, self.buffer.len() - found.whole);
         if self.reservation.is_some() {
             return self.is_full().then(|| Frames {
-                bytes: replace(&mut self.buffer, Vec::with_capacity(self.buffer_bytes_min)).into(),
+                bytes: replace(
+                    &mut self.buffer,
+                    Vec::with_capacity(self.limits.buffer_bytes_min),
+                )
+                .into(),
                 reservation: self.reservation.take(),
             });
         }
         // A busy connection needs fewer system calls with a larger buffer.
         let grows = self.is_full()
-            && self.buffer.capacity() < self.buffer_bytes_max
+            && self.buffer.capacity() < self.limits.buffer_bytes_max
             && self.is_next_short()
             && self.has_room_to_grow();
         let bytes = Bytes::copy_from_slice(&self.buffer[..found.whole]);
         self.buffer.drain(..found.whole);
         if grows {
-            self.resize(self.buffer_bytes_max.min(2 * self.buffer.capacity()));
+            self.resize(self.limits.buffer_bytes_max.min(2 * self.buffer.capacity()));
         }
         (found.whole > 0).then_some(Frames {
             bytes,
@@ -241,11 +246,11 @@ impl<R: AsyncRead + Unpin> ClientReader<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clients::policy::SpillLimit;
     use crate::clients::read_control::{ReadControl, permit};
-    use crate::clients::spill::SpillLimit;
     use crate::wire::put_client_frame;
+    use gamekeeper_core::base::ConnId;
     use gamekeeper_core::base::memory::MemoryPool;
-    use gamekeeper_core::base::{ConnId, ServerId};
     use gamekeeper_core::proto::OpCode;
     use std::task::Waker;
     use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
@@ -260,12 +265,11 @@ mod tests {
         fn new(pool: &MemoryPool) -> Connection {
             let (client, socket) = duplex(1 << 20);
             let (control, permit) = permit(usize::MAX);
-            let config = HostConfig::new(ServerId(1), ([10, 0, 0, 1], 0).into(), None, "");
             let account = pool.account(ConnId(1), [10, 0, 0, 2].into());
             Connection {
                 client,
                 control,
-                reader: ClientReader::new(socket, permit, account, &config),
+                reader: ClientReader::new(socket, permit, account, Thresholds::of(pool).into()),
             }
         }
 

@@ -1,10 +1,11 @@
 //! State shared by the tasks that serve clients, and the events that they send to the driver.
 
+use super::policy::{FrameSize, Thresholds};
 use super::read_control::ReadControl;
 use super::reader::Frames;
 use super::slots::ClientSlot;
 use crate::config::HostConfig;
-use crate::wire::{FrameSize, ReadEnd};
+use crate::wire::ReadEnd;
 use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{ConnId, Mono};
 use gamekeeper_runtime::Runtime;
@@ -43,6 +44,7 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) config: HostConfig,
     pub(crate) events: mpsc::Sender<ClientEvent<R::Write>>,
     pub(crate) memory: MemoryPool,
+    pub(crate) limits: Arc<Thresholds>,
     /// Dropped when the last of these tasks has ended. `serve` waits for that before it returns.
     pub(crate) _alive: mpsc::Sender<Infallible>,
 }

@@ -8,17 +8,16 @@
 //!
 //! Spills are charged to the memory pool. If it has no room, the client blocks.
 
+use super::policy::{self, Room, SpillLimit, Thresholds};
 use super::read_control::READ_AHEAD_BYTES;
 use bytes::BufMut;
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt};
-
-/// The unit in which a spill is allocated and charged, in bytes.
-const CHUNK_BYTES: usize = 16 << 10;
 
 /// How much a connection may spill before the driver must get a turn. Spilling bypasses fair
 /// queueing and touches new pages, so it gets no more than an ordinary reader.
@@ -26,43 +25,28 @@ const TURN_BYTES: usize = READ_AHEAD_BYTES;
 
 /// Why a spill takes no more bytes for now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SpillStop {
+pub(super) enum SpillStop {
     PoolFull,
     /// It has taken [`TURN_BYTES`] since its last turn ended.
     TurnEnded,
 }
 
-/// How much a connection may spill.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SpillLimit {
-    /// Only its first bytes. The client waits for this server, so it needs backpressure.
-    Short,
-    /// All its room in the pool. The client does not read, so the pool can evict it.
-    Pool,
-}
-
-impl SpillLimit {
-    /// Whether a connection may add a chunk.
-    pub(crate) fn has_room(self, account: &Account) -> bool {
-        let pool = account.pool();
-        let (room, free_bytes_min) = match self {
-            SpillLimit::Short => (account.first_room(Use::Spills), pool.size() / 2),
-            SpillLimit::Pool => (account.room(Use::Spills), pool.size() / 16),
-        };
-        // The clients of a proxy share the room of one address, but must not hide each other's pings.
-        let is_first = lacks_first_bytes(account);
-        room >= CHUNK_BYTES || is_first && pool.free_bytes() >= free_bytes_min + CHUNK_BYTES
-    }
-}
-
-/// True if another chunk would be among the first bytes of a connection's spill.
-pub(crate) fn lacks_first_bytes(account: &Account) -> bool {
-    account.usage()[Use::Spills] + CHUNK_BYTES <= account.pool().ample_bytes()
+/// Whether a connection may add a chunk.
+pub(super) fn has_room(limit: SpillLimit, account: &Account, limits: &Thresholds) -> bool {
+    let room = Room::of(account, Use::Spills);
+    policy::may_spill(
+        limit,
+        room,
+        account.usage()[Use::Spills],
+        account.pool().free_bytes(),
+        limits,
+    )
 }
 
 /// The spilled bytes of one connection. Dropping it returns their memory to the pool.
-pub(crate) struct Spill {
+pub(super) struct Spill {
     account: Account,
+    limits: Arc<Thresholds>,
     charge: Charge,
     /// The bytes of the first chunk that have been read.
     start: usize,
@@ -75,10 +59,11 @@ pub(crate) struct Spill {
 }
 
 impl Spill {
-    pub(crate) fn new(account: Account) -> Spill {
+    pub(super) fn new(account: Account, limits: Arc<Thresholds>) -> Spill {
         Spill {
             charge: account.charge(Use::Spills),
             account,
+            limits,
             start: 0,
             chunks: VecDeque::new(),
             end: None,
@@ -87,7 +72,7 @@ impl Spill {
     }
 
     /// Spills what `read` has, until it must stop.
-    pub(crate) fn poll_fill(
+    pub(super) fn poll_fill(
         &mut self,
         cx: &mut Context<'_>,
         read: &mut (impl AsyncRead + Unpin),
@@ -96,12 +81,15 @@ impl Spill {
         if self.end.is_some() {
             return Poll::Pending;
         }
-        let is_full = self.chunks.back().is_none_or(|it| it.len() == CHUNK_BYTES);
+        let is_full = self
+            .chunks
+            .back()
+            .is_none_or(|it| it.len() == self.limits.spill_chunk_bytes);
         if is_full && !self.add_chunk(limit) {
             return Poll::Ready(SpillStop::PoolFull);
         }
         let chunk = self.chunks.back_mut().expect("a chunk has space");
-        let space = CHUNK_BYTES - chunk.len();
+        let space = self.limits.spill_chunk_bytes - chunk.len();
         match ready!(pin!(read.read_buf(&mut chunk.limit(space))).poll(cx)) {
             Ok(count @ 1..) => {
                 self.turn_bytes += count;
@@ -119,7 +107,7 @@ impl Spill {
 
     /// Moves the oldest bytes into the spare capacity of `buffer`, with the result of a read. Returns
     /// `None` if the spill is empty, so that the socket is next.
-    pub(crate) fn read(&mut self, buffer: &mut Vec<u8>) -> Option<io::Result<usize>> {
+    pub(super) fn read(&mut self, buffer: &mut Vec<u8>) -> Option<io::Result<usize>> {
         let Some(chunk) = self.chunks.front() else {
             return self.end.take();
         };
@@ -129,7 +117,8 @@ impl Spill {
         if self.start == chunk.len() {
             self.start = 0;
             self.chunks.pop_front();
-            self.charge.set(self.chunks.len() * CHUNK_BYTES);
+            self.charge
+                .set(self.chunks.len() * self.limits.spill_chunk_bytes);
             if self.chunks.is_empty() {
                 self.chunks.shrink_to_fit();
             }
@@ -143,11 +132,13 @@ impl Spill {
 
     /// Borrows a chunk. Returns false if the pool has no capacity.
     fn add_chunk(&mut self, limit: SpillLimit) -> bool {
-        if !limit.has_room(&self.account) {
+        if !has_room(limit, &self.account, &self.limits) {
             return false;
         }
-        self.charge.set((self.chunks.len() + 1) * CHUNK_BYTES);
-        self.chunks.push_back(Vec::with_capacity(CHUNK_BYTES));
+        self.charge
+            .set((self.chunks.len() + 1) * self.limits.spill_chunk_bytes);
+        self.chunks
+            .push_back(Vec::with_capacity(self.limits.spill_chunk_bytes));
         true
     }
 }
@@ -159,9 +150,14 @@ mod tests {
     use gamekeeper_core::base::memory::MemoryPool;
     use std::task::Waker;
 
+    const CHUNK_BYTES: usize = 16 << 10;
+
     /// Spills `input` until it ends or the pool has no capacity.
     fn spill(pool: &MemoryPool, host: u8, mut input: &[u8]) -> Spill {
-        let mut spill = Spill::new(pool.account(ConnId(host.into()), [10, 0, 0, host].into()));
+        let mut spill = Spill::new(
+            pool.account(ConnId(host.into()), [10, 0, 0, host].into()),
+            Thresholds::of(pool).into(),
+        );
         let mut cx = Context::from_waker(Waker::noop());
         while spill.end.is_none()
             && spill.poll_fill(&mut cx, &mut input, SpillLimit::Pool)
@@ -173,7 +169,10 @@ mod tests {
     #[test]
     fn an_endless_stream_is_spilled_in_turns() {
         let pool = MemoryPool::new(32 << 20);
-        let mut spill = Spill::new(pool.account(ConnId(1), [10, 0, 0, 1].into()));
+        let mut spill = Spill::new(
+            pool.account(ConnId(1), [10, 0, 0, 1].into()),
+            Thresholds::of(&pool).into(),
+        );
         let mut cx = Context::from_waker(Waker::noop());
         let mut input = tokio::io::repeat(0);
         for turns in 1..=3 {
@@ -207,7 +206,7 @@ mod tests {
         let account = pool.account(ConnId(2), [10, 0, 0, 1].into());
         let mut unread = account.charge(Use::Responses);
         unread.set(pool.ample_bytes());
-        let mut spill = Spill::new(account);
+        let mut spill = Spill::new(account, Thresholds::of(&pool).into());
         while spill.add_chunk(SpillLimit::Pool) {}
         assert_eq!(spill.charge.bytes(), pool.ample_bytes());
     }

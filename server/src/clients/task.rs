@@ -27,7 +27,7 @@ pub(crate) async fn read_client<R: Runtime>(
     _slot: Arc<ClientSlot>,
 ) {
     let account = shared.memory.account(conn, addr);
-    let mut reader = ClientReader::new(&mut read, permit, account, &shared.config);
+    let mut reader = ClientReader::new(&mut read, permit, account, shared.limits.clone());
     let mut report_at = Mono(0);
     let end = loop {
         let next = poll_fn(|cx| {

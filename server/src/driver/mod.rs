@@ -23,7 +23,7 @@
 mod outputs;
 
 use crate::clients::client::Client;
-use crate::clients::memory_queue::{MemoryQueue, Need};
+use crate::clients::policy::Need;
 use crate::clients::reader::Frames;
 use crate::clients::{ClientEvent, Clients};
 use crate::lingering::Lingering;
@@ -35,7 +35,7 @@ use crate::peers::read_ahead::ReadControl;
 use crate::peers::{LinkEvent, Shared};
 use crate::wire::{FrameError, ReadEnd, take_peer_frame};
 use bytes::Bytes;
-use gamekeeper_core::base::memory::{MemoryPool, Use};
+use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, earlier};
 use gamekeeper_core::members::Member;
@@ -135,7 +135,6 @@ enum DriverEnd {
 /// Runs the state machine and executes its outputs.
 pub(crate) struct Driver<R: Runtime, M, H> {
     shared: Arc<Shared<R>>,
-    memory: MemoryPool,
     disk: R::Disk,
     timer: R::Timer,
     /// The state machine's deadline, refreshed after each step.
@@ -182,7 +181,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
 impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     pub(crate) fn new(
         shared: Arc<Shared<R>>,
-        memory: MemoryPool,
+        clients: Clients<R::Write>,
         disk: R::Disk,
         machine: M,
         monitor: H,
@@ -193,11 +192,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         Driver {
             timer: shared.runtime.timer(),
             lingering: Lingering::new(shared.config.linger_ms_max),
-            clients: Clients::new(MemoryQueue::new(
-                memory.clone(),
-                shared.config.client_frame_bytes_max,
-            )),
-            memory,
+            clients,
             shared,
             disk,
             deadline: None,
@@ -624,19 +619,15 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 control,
                 slot,
             } => {
-                let account = self.memory.account(conn, addr.ip());
+                let account = self.clients.pool.account(conn, addr.ip());
                 let buffer = WriteBuffer::new(
                     write,
                     account.charge(Use::Responses),
+                    self.clients.limits.output_chunk_bytes,
                     slot.map(|it| it as _),
                 );
-                let client = Client::new(
-                    control,
-                    buffer,
-                    addr,
-                    account,
-                    self.shared.config.client_backlog_bytes_max,
-                );
+                let client =
+                    Client::new(control, buffer, addr, account, self.clients.limits.clone());
                 let previous = self.clients.table.insert(conn, client);
                 assert!(previous.is_none(), "{conn:?} was opened twice");
                 self.step(now, Input::ClientOpened { conn, addr });
@@ -686,8 +677,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let Some(control) = control.or_else(|| self.dialling.remove(&link)) else {
                     return;
                 };
-                let charge = || self.memory.charge(Use::Replication);
-                let buffer = WriteBuffer::new(write, charge(), None);
+                let charge = || self.clients.pool.charge(Use::Replication);
+                let buffer = WriteBuffer::new(
+                    write,
+                    charge(),
+                    self.clients.limits.output_chunk_bytes,
+                    None,
+                );
                 let quantum_bytes = self.shared.config.link_quantum_bytes;
                 let up = PeerLink::new(peer, control, buffer, cipher, charge(), quantum_bytes);
                 let previous = self.links.insert(link, up);

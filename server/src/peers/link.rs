@@ -200,7 +200,7 @@ mod tests {
 
     fn link(pool: &MemoryPool, quantum_bytes: usize) -> PeerLink<Vec<u8>> {
         let charge = || pool.charge(Use::Replication);
-        let buffer = WriteBuffer::new(Vec::new(), charge(), None);
+        let buffer = WriteBuffer::new(Vec::new(), charge(), 256 << 10, None);
         PeerLink::new(
             ServerId(2),
             permit(1).0,
