@@ -8,7 +8,7 @@ PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
 
 mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
-lychee --offline --include-fragments --no-progress ./*.md {ci,exec/examples{,/clusters,/compose,/libraries,/stores},harness,scenarios}/README.md 'docs/**/*.md'
+lychee --offline --include-fragments --no-progress ./*.md {ci,exec,exec/examples{,/clusters,/compose,/libraries,/stores},harness,scenarios}/README.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
 scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/weekly.yml | uniq | xargs -n 1 | sort)
 diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" || {
