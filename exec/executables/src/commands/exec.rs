@@ -1,7 +1,7 @@
 //! The subcommand `exec`, which runs a command inside a machine of a replay.
 
 use crate::commands::system::Executables;
-use crate::run::observation::{Observation, Visit};
+use crate::run::replay_options::{ReplayOptions, Visit};
 use crate::spec::command::Command;
 use gamekeeper_reports::cli::print;
 use gamekeeper_runner::{Keep, rundir};
@@ -38,11 +38,11 @@ impl ExecArgs {
             is_live: self.live,
             result,
         };
-        let observation = Observation {
+        let options = ReplayOptions {
             visit: Some(visit),
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
-        let run = system.simulate_on_new_thread(&recorded.scenario, Keep::Outcome, observation)?;
+        let run = system.simulate_on_new_thread(&recorded.scenario, Keep::Outcome, options)?;
         if run.outcome.fingerprint != recorded.outcome.fingerprint {
             return Err("the replay differs from the recorded run; `replay` shows why".into());
         }

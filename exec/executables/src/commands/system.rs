@@ -4,10 +4,10 @@ use crate::commands::archive;
 use crate::run::events::{EventKind, check_triggers};
 use crate::run::history::JsonHistory;
 use crate::run::judge::is_plain_test_failure;
-use crate::run::observation::{Observation, Recording};
 use crate::run::plan::{self, schedule, variation};
 use crate::run::platform;
 use crate::run::properties::properties;
+use crate::run::replay_options::{Recording, ReplayOptions};
 use crate::run::scenario::{MinorityOutage, Settings, allow_overtime, params};
 use crate::run::setup::Setups;
 use crate::run::simulation::Simulation;
@@ -197,13 +197,13 @@ impl Executables {
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,
-        observation: Observation,
+        options: ReplayOptions,
     ) -> Result<Run, String> {
         let simulation = Simulation {
             spec: &self.spec,
             setups: &self.setups,
         };
-        let mut run = simulation.run(scenario, keep, observation)?;
+        let mut run = simulation.run(scenario, keep, options)?;
         run.outcome.system = Some(SystemFile {
             path: self.file.display().to_string(),
             disk_model: scenario.settings.disk_model.to_string(),
@@ -216,17 +216,17 @@ impl Executables {
     /// Runs a scenario, and returns the places of its stalls in order.
     fn stalled_places(&self, scenario: &Scenario<Settings>) -> Vec<StallPlace> {
         let (sender, places) = mpsc::channel();
-        let observation = Observation {
+        let options = ReplayOptions {
             stalled_places: Some(sender),
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
-        let run = self.simulate_on_new_thread(scenario, Keep::Outcome, observation);
+        let run = self.simulate_on_new_thread(scenario, Keep::Outcome, options);
         run.map_or(Vec::new(), |_| places.try_iter().collect())
     }
 
     /// Runs a scenario. An error of the simulator becomes the verdict `unknown`.
-    fn observe(&self, scenario: &Scenario<Settings>, keep: Keep, observation: Observation) -> Run {
-        self.simulate_on_new_thread(scenario, keep, observation)
+    fn observe(&self, scenario: &Scenario<Settings>, keep: Keep, options: ReplayOptions) -> Run {
+        self.simulate_on_new_thread(scenario, keep, options)
             .unwrap_or_else(|why| {
                 let mut run = Run::new(scenario.seed);
                 run.outcome.verdict = Verdict::Unknown { why };
@@ -241,11 +241,11 @@ impl Executables {
         phase: usize,
     ) -> (Run, Vec<Occurrence>) {
         let (occurrences, attempts) = mpsc::channel();
-        let observation = Observation {
+        let options = ReplayOptions {
             recording: Some(Recording { phase, occurrences }),
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
-        let run = self.observe(scenario, Keep::Everything, observation);
+        let run = self.observe(scenario, Keep::Everything, options);
         (run, attempts.try_iter().last().unwrap_or_default())
     }
 
@@ -607,7 +607,7 @@ impl System for Executables {
     }
 
     fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {
-        self.observe(scenario, keep, Observation::default())
+        self.observe(scenario, keep, ReplayOptions::default())
     }
 
     fn needs_control(&self, outcome: &Outcome) -> bool {
@@ -619,19 +619,19 @@ impl System for Executables {
         scenario: &Scenario<Settings>,
         inspection: &Inspection,
     ) -> Result<Run, String> {
-        let mut observation = Observation {
+        let mut options = ReplayOptions {
             printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
         if let Some(host) = &inspection.messages {
-            observation.printed_messages = Some(self.spec.find_host(host)?);
+            options.printed_messages = Some(self.spec.find_host(host)?);
         }
-        if let Some(filter) = &mut observation.printed_calls
+        if let Some(filter) = &mut options.printed_calls
             && let Some(host) = &mut filter.host
         {
             *host = self.spec.find_host(host)?;
         }
-        self.simulate_on_new_thread(scenario, Keep::Everything, observation)
+        self.simulate_on_new_thread(scenario, Keep::Everything, options)
     }
 
     fn coverage_goals(&self) -> CoverageGoals {

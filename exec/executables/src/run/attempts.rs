@@ -4,7 +4,7 @@
 //! A known loop changes the schedule. A run therefore never learns loops from another seed, only
 //! from `polling_loops` in the system file.
 
-use crate::run::observation::Observation;
+use crate::run::replay_options::ReplayOptions;
 use crate::spec::system::SystemSpec;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::Verdict;
@@ -66,21 +66,21 @@ pub fn create_tracer(spec: &SystemSpec, loops: &[CountingLoop]) -> Result<Rc<Tra
 /// yields, the result is the run that has reported it as endless.
 pub fn run(
     spec: &SystemSpec,
-    mut observation: Observation,
-    attempt: impl Fn(Observation, &[CountingLoop]) -> Result<Attempt, String>,
+    mut options: ReplayOptions,
+    attempt: impl Fn(ReplayOptions, &[CountingLoop]) -> Result<Attempt, String>,
 ) -> Result<Run, String> {
-    let visit = observation.visit.take();
-    let known_loops = observation.debug.as_ref().map(|it| it.loops.clone());
+    let visit = options.visit.take();
+    let known_loops = options.debug.as_ref().map(|it| it.loops.clone());
     if let Some(loops) = known_loops.as_ref().and_then(|it| it.get()) {
-        return attempt(observation, loops).map(|it| it.run);
+        return attempt(options, loops).map(|it| it.run);
     }
-    let silent = Observation {
-        stalled_places: observation.stalled_places.clone(),
-        recording: observation.recording.clone(),
-        ..Observation::default()
+    let silent = ReplayOptions {
+        stalled_places: options.stalled_places.clone(),
+        recording: options.recording.clone(),
+        ..ReplayOptions::default()
     };
     let mut loops = Vec::new();
-    let mut accepted = attempt(observation.clone(), &loops)?;
+    let mut accepted = attempt(options.clone(), &loops)?;
     let mut discovered = Vec::new();
     while let Some(endless) = accepted.endless.filter(|_| loops.len() < LOOPS_MAX) {
         let more = [&loops[..], &[endless]].concat();
@@ -95,28 +95,28 @@ pub fn run(
         accepted = next;
         loops = more;
     }
-    let has_output = observation.debug.is_some()
-        || observation.printed_calls.is_some()
-        || observation.printed_messages.is_some()
-        || observation.recorder.is_some();
+    let has_output = options.debug.is_some()
+        || options.printed_calls.is_some()
+        || options.printed_messages.is_some()
+        || options.recorder.is_some();
     if !loops.is_empty() && has_output {
         let _ = writeln!(
             io::stdout(),
             "the run starts again, because a polling loop has to yield"
         );
-        if let Some(recorder) = &observation.recorder {
+        if let Some(recorder) = &options.recorder {
             recorder.reset()?;
         }
         let earlier = accepted.run.outcome;
-        accepted = attempt(observation, &loops)?;
+        accepted = attempt(options, &loops)?;
         accepted.run.outcome.add_cpu_time(&earlier);
     }
     // Only a complete run shows which loops have to yield.
     if visit.is_some() {
         attempt(
-            Observation {
+            ReplayOptions {
                 visit,
-                ..Observation::default()
+                ..ReplayOptions::default()
             },
             &loops,
         )?;

@@ -7,11 +7,11 @@ use crate::run::health::Probe;
 use crate::run::job::{Exit, Job, ProcessEvidence};
 use crate::run::judge::evidence::{command_failure, not_simulated};
 use crate::run::judge::{Checked, Circumstances, Judge, unknown};
-use crate::run::observation::Observation;
 use crate::run::operator::Operator;
 use crate::run::output::{self, Line, Printed, Stream, Text};
 use crate::run::properties::SETUP_FAILED;
 use crate::run::recorded_setup::Prepared;
+use crate::run::replay_options::ReplayOptions;
 use crate::run::roles::Roles;
 use crate::run::scenario::Settings;
 use crate::run::sites::{Recorder, Sites, Trigger};
@@ -59,7 +59,7 @@ impl<'a> Conductor<'a> {
         scenario: &'a Scenario<Settings>,
         world: World,
         tracer: Rc<Tracer>,
-        observation: &Observation,
+        options: &ReplayOptions,
     ) -> Conductor<'a> {
         let planned = Policies::new(scenario.seed);
         let sites = Rc::new(Sites::default());
@@ -69,8 +69,8 @@ impl<'a> Conductor<'a> {
             planned.events.clone(),
             sites.clone(),
         ];
-        let mut engine = Engine::new(spec, scenario, world.clone(), tracer, policies, observation);
-        let recorder = observation.recorder.clone();
+        let mut engine = Engine::new(spec, scenario, world.clone(), tracer, policies, options);
+        let recorder = options.recorder.clone();
         let supervisor = Supervisor::new(spec, scenario, &mut engine, recorder.clone());
         let faults = Faults::new(spec, scenario, world, engine.machines(), planned, recorder);
         Conductor {

@@ -12,7 +12,7 @@
 //! | `faults`, `crash_points`, `sites`, `aimed_cuts`, `events` | inject faults at planned times, at random calls, at counted calls, in states of a disk and at replies |
 //! | `output` | reads what processes print |
 //! | `judge`, `properties`, `history`, `answers`, `assertions` | decide the verdict |
-//! | `observation`, `observers`, `recorder` | show a replay to a subcommand |
+//! | `replay_options`, `observers`, `recorder` | show a replay to a subcommand |
 
 pub mod aimed_cuts;
 pub mod answers;
@@ -28,7 +28,6 @@ pub mod health;
 pub mod history;
 pub mod job;
 pub mod judge;
-pub mod observation;
 pub mod observers;
 pub mod operator;
 pub mod output;
@@ -38,6 +37,7 @@ pub mod platform;
 pub mod properties;
 pub mod recorded_setup;
 pub mod recorder;
+pub mod replay_options;
 pub mod roles;
 pub mod scenario;
 pub mod setup;

@@ -3,9 +3,9 @@
 use crate::run::attempts::{self, Attempt};
 use crate::run::conductor::Conductor;
 use crate::run::judge::{check_history, excuse_limits};
-use crate::run::observation::Observation;
 use crate::run::phases;
 use crate::run::recorded_setup::Prepared;
+use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
 use crate::run::setup::Setups;
 use crate::spec::system::SystemSpec;
@@ -31,10 +31,10 @@ impl Simulation<'_> {
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,
-        observation: Observation,
+        options: ReplayOptions,
     ) -> Result<Run, String> {
         let mut setup = Run::new(scenario.seed);
-        let printed_calls = observation.printed_calls.as_ref();
+        let printed_calls = options.printed_calls.as_ref();
         let prepared =
             match self
                 .setups
@@ -47,9 +47,9 @@ impl Simulation<'_> {
                     return Ok(setup);
                 }
             };
-        let mut run = attempts::run(self.spec, observation, |observation, loops| {
+        let mut run = attempts::run(self.spec, options, |options, loops| {
             let run = world::on_new_thread(scenario.seed, || {
-                self.attempt(scenario, keep, observation, loops, &prepared)
+                self.attempt(scenario, keep, options, loops, &prepared)
             });
             run.unwrap_or_else(|| Err("the simulator has panicked".into()))
         })?;
@@ -64,15 +64,14 @@ impl Simulation<'_> {
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,
-        observation: Observation,
+        options: ReplayOptions,
         loops: &[CountingLoop],
         prepared: &Prepared,
     ) -> Result<Attempt, String> {
         let tracer = attempts::create_tracer(self.spec, loops)?;
         let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
-            let conductor =
-                Conductor::new(self.spec, scenario, world, tracer.clone(), &observation);
-            phases::run(conductor.with_setups(prepared), &observation).await
+            let conductor = Conductor::new(self.spec, scenario, world, tracer.clone(), &options);
+            phases::run(conductor.with_setups(prepared), &options).await
         });
         let mut run = Run::new(scenario.seed);
         match ran {

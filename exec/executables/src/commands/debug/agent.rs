@@ -3,7 +3,7 @@
 
 use super::choice::{Lifetime, Turn};
 use super::moment::{Mark, Moment};
-use crate::run::observation::DebugAgent;
+use crate::run::replay_options::DebugAgent;
 use gamekeeper_linux::kernel::hooks::ProcessControl;
 use gamekeeper_linux::kernel::{Debuggee, Fate, ThreadView};
 use gamekeeper_tracee::{self as tracee, Debugger, Process, Thread, Traps, Watchpoint};

@@ -11,7 +11,7 @@ mod stub;
 
 use crate::commands::export::check_replay;
 use crate::commands::system::Executables;
-use crate::run::observation::{DebugLink, Observation};
+use crate::run::replay_options::{DebugLink, ReplayOptions};
 use agent::{Agent, Cause, Role};
 use choice::Selection;
 use gamekeeper_linux::source::Tree;
@@ -75,14 +75,14 @@ impl DebugArgs {
         let loops = Arc::new(OnceLock::new());
         let replay = &|role: Role| {
             let loops = loops.clone();
-            let observation = Observation {
+            let options = ReplayOptions {
                 debug: Some(DebugLink {
                     loops,
                     create_agent: Arc::new(move || Agent::new(role.clone())),
                 }),
-                ..Observation::default()
+                ..ReplayOptions::default()
             };
-            system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)
+            system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, options)
         };
         print(&format!("verdict    {}\n", recorded.outcome.verdict))?;
         let lifetimes = Arc::new(Mutex::default());

@@ -9,8 +9,8 @@ mod workload;
 use crate::commands::system::Executables;
 use crate::run::directory::{at, clear, create_empty, remove};
 use crate::run::history::{self, JsonHistory};
-use crate::run::observation::Observation;
 use crate::run::recorder::{Recorder, State};
+use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
 use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_reports::cli::print;
@@ -79,12 +79,11 @@ impl ExportArgs {
         recorded: &Recorded<Settings>,
     ) -> Result<Vec<State>, String> {
         let recorder = Arc::new(Recorder::new(self.out.clone(), self.only.clone(), self.at));
-        let observation = Observation {
+        let options = ReplayOptions {
             recorder: Some(recorder.clone()),
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
-        let run =
-            system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, observation)?;
+        let run = system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, options)?;
         check_replay(system, &self.run, recorded, &run)?;
         let states = recorder.finish()?;
         if self.at.is_some() && states.is_empty() {

@@ -2,9 +2,9 @@
 
 mod budget;
 
-use crate::run::observation::{DebugAgent, Observation};
 use crate::run::output::sanitizer;
 use crate::run::recorder::Recorder;
+use crate::run::replay_options::{DebugAgent, ReplayOptions};
 use crate::run::scenario::Settings;
 use crate::spec::image::Image;
 use crate::spec::system::SystemSpec;
@@ -64,9 +64,9 @@ impl<'a> Engine<'a> {
         world: World,
         tracer: Rc<Tracer>,
         fault_policies: Vec<Rc<dyn FaultPolicy>>,
-        observation: &Observation,
+        options: &ReplayOptions,
     ) -> Engine<'a> {
-        let options = Options {
+        let kernel_options = Options {
             seed: scenario.seed,
             disk_model: scenario.settings.disk_model,
             sync_latency: scenario.disk.sync.into(),
@@ -78,9 +78,9 @@ impl<'a> Engine<'a> {
                 .map_or(0, |seconds| i64::from(seconds) * 1000 - EPOCH_WALL_MS),
             output_in_write: sanitizer::lines_in_write,
         };
-        let debug_agent = observation.debug.as_ref().map(|it| (it.create_agent)());
+        let debug_agent = options.debug.as_ref().map(|it| (it.create_agent)());
         let hooks = Hooks {
-            observers: observation.observers(),
+            observers: options.observers(),
             fault_policies,
             control: debug_agent.clone().map(|agent| agent as _),
         };
@@ -90,7 +90,14 @@ impl<'a> Engine<'a> {
             .cloned()
             .map(SharedVolume::new)
             .collect();
-        let shared = Shared::new(world, tracer, options, hooks, spec.inputs.clone(), volumes);
+        let shared = Shared::new(
+            world,
+            tracer,
+            kernel_options,
+            hooks,
+            spec.inputs.clone(),
+            volumes,
+        );
 
         Engine {
             spec,
@@ -99,8 +106,8 @@ impl<'a> Engine<'a> {
             booted: Arc::default(),
             budget: Budget::default(),
             debug_agent,
-            visit_ns: observation.visit.as_ref().and_then(|it| it.at_ns),
-            recorder: observation.recorder.clone(),
+            visit_ns: options.visit.as_ref().and_then(|it| it.at_ns),
+            recorder: options.recorder.clone(),
         }
     }
 

@@ -5,7 +5,7 @@ use super::recovery::Recovery;
 use super::startup::Startup;
 use crate::run::conductor::Conductor;
 use crate::run::judge::Checked;
-use crate::run::observation::Recording;
+use crate::run::replay_options::Recording;
 use crate::run::scenario::faults_end_ms;
 use crate::run::sites::{Counter, Effect, Recorder, SiteFault, Sites, Trigger};
 use crate::run::supervisor::Member;

@@ -18,9 +18,9 @@ use crate::run::conductor::Conductor;
 use crate::run::history::History;
 use crate::run::judge::Checked;
 use crate::run::judge::evidence::{failure, with_stacks};
-use crate::run::observation::{Observation, Recording};
 use crate::run::properties::{OUT_OF_MEMORY, TIMEOUT};
 use crate::run::recorder::Occasion;
+use crate::run::replay_options::{Recording, ReplayOptions};
 use crate::run::scenario::faults_end_ms;
 use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
@@ -42,16 +42,16 @@ pub struct Finished {
 }
 
 /// Runs until the end or the first new failure.
-pub async fn run(mut conductor: Conductor<'_>, observation: &Observation) -> Finished {
+pub async fn run(mut conductor: Conductor<'_>, options: &ReplayOptions) -> Finished {
     let checked = match conductor.scenario.settings.schedule {
         Some(schedule) => test::run(&mut conductor, schedule).await,
-        None => run_system(&mut conductor, observation.recording.as_ref()).await,
+        None => run_system(&mut conductor, options.recording.as_ref()).await,
     };
     conductor.engine.export_if_due(u64::MAX);
-    if let Some(visit) = &observation.visit {
+    if let Some(visit) = &options.visit {
         visit::perform(&mut conductor, visit).await;
     }
-    if let Some(recorder) = &observation.recorder {
+    if let Some(recorder) = &options.recorder {
         for server in conductor.supervisor.servers() {
             recorder.save(&server.machine, Occasion::End);
         }

@@ -2,7 +2,7 @@
 
 use crate::run::conductor::Conductor;
 use crate::run::job::{Job, ProcessEvidence};
-use crate::run::observation::{Visit, Visited};
+use crate::run::replay_options::{Visit, Visited};
 use crate::spec::command::Command;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::kernel::{Event, Status};

@@ -9,11 +9,11 @@ pub mod cache;
 
 use crate::run::attempts::{self, Attempt};
 use crate::run::conductor::Conductor;
-use crate::run::observation::Observation;
 use crate::run::observers::SyscallFilter;
 use crate::run::phases::setup::{self, Simulated};
 use crate::run::platform::HOST;
 use crate::run::recorded_setup::{Entry, Prepared};
+use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
 use crate::run::supervisor::placeholders;
 use crate::spec::image::Image;
@@ -194,16 +194,14 @@ impl<'a> Request<'a> {
         printed_calls: Option<&SyscallFilter>,
         cost: &mut Outcome,
     ) -> Result<Simulated, String> {
-        let observation = Observation {
+        let options = ReplayOptions {
             printed_calls: printed_calls.cloned(),
-            ..Observation::default()
+            ..ReplayOptions::default()
         };
         let last = Mutex::new(None);
-        let run = attempts::run(self.spec, observation, |observation, loops| {
-            world::on_new_thread(self.scenario.seed, || {
-                self.attempt(observation, loops, &last)
-            })
-            .unwrap_or_else(|| Err("the simulator has panicked".into()))
+        let run = attempts::run(self.spec, options, |options, loops| {
+            world::on_new_thread(self.scenario.seed, || self.attempt(options, loops, &last))
+                .unwrap_or_else(|| Err("the simulator has panicked".into()))
         })?;
         cost.add_cpu_time(&run.outcome);
         match run.outcome.verdict {
@@ -219,20 +217,15 @@ impl<'a> Request<'a> {
     /// Sets `result`, unless the attempt reaches a limit.
     fn attempt(
         &self,
-        observation: Observation,
+        options: ReplayOptions,
         loops: &[CountingLoop],
         result: &Mutex<Option<Simulated>>,
     ) -> Result<Attempt, String> {
         let tracer = attempts::create_tracer(self.spec, loops)?;
         let world = self.scenario.world((1, u16::MAX), Keep::Outcome);
         let ran = world::run_here(world, async |world: World| {
-            let conductor = Conductor::new(
-                self.spec,
-                &self.scenario,
-                world,
-                tracer.clone(),
-                &observation,
-            );
+            let conductor =
+                Conductor::new(self.spec, &self.scenario, world, tracer.clone(), &options);
             setup::record(conductor, self.index, self.lag_ms).await
         });
         let ran = ran.map_err(|panic| {

@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Options for inspecting a run during a replay. They have no effect on the run.
 #[derive(Clone, Default)]
-pub struct Observation {
+pub struct ReplayOptions {
     pub debug: Option<DebugLink>,
     pub recorder: Option<Arc<Recorder>>,
     pub printed_calls: Option<SyscallFilter>,
@@ -26,7 +26,7 @@ pub struct Observation {
     pub recording: Option<Recording>,
 }
 
-impl Observation {
+impl ReplayOptions {
     /// The parts that watch the kernels.
     pub fn observers(&self) -> Vec<Arc<dyn Observer>> {
         let mut observers: Vec<Arc<dyn Observer>> = Vec::new();
