@@ -229,10 +229,10 @@ install_harness() {
     while read -r file; do
       install -D -m "$([ -x "$file" ] && echo 755 || echo 644)" "$file" "$2/$file"
     done
-  # Replace each link to a file that is not shipped with the link's text.
+  # Replace each link to a file that is not shipped with the link's text. Code spans contain no links.
   find "$2" -name '*.md' -exec perl -0777 -pi -e '
     my $dir = $ARGV =~ s|[^/]*\z||r;
-    s{!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
+    s{`[^`\n]*`(*SKIP)(*FAIL)|!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
 }
 
 step_harness-archive() {

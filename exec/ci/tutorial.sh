@@ -15,7 +15,8 @@ trap 'rm -rf "$work"' EXIT
 cp -r "$documents/." "$work"
 cd "$work"
 
-grep -roP --include '*.md' '\]\(\K[^):#\s]+(?=[)#])' . | while IFS=: read -r page link; do
+# shellcheck disable=SC2016 # the backticks match a code span, which contains no links
+grep -roP --include '*.md' '`[^`]*`(*SKIP)(*FAIL)|\]\(\K[^):#\s]+(?=[)#])' . | while IFS=: read -r page link; do
     expect 0 '' test -e "${page%/*}/$link"
 done
 
