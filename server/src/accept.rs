@@ -3,11 +3,10 @@
 //! Only `accept` itself waits without a timeout. Every task ends when the server's event loop (the
 //! driver) does, because the driver's channels close.
 
+use crate::clients::ClientEvent;
 use crate::clients::overflow::Overflow;
-use crate::clients::read_control::permit;
-use crate::clients::shared::ClientEvent;
+use crate::clients::reader::read_client;
 use crate::clients::slots::ClientSlots;
-use crate::clients::task::read_client;
 use crate::log::RateLimiter;
 use crate::peers::accept::handle_link;
 use crate::peers::pending::PendingLinks;
@@ -37,18 +36,17 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
                 continue;
             }
         };
-        let (control, permit) = permit(shared.config.read_ahead_bytes);
-        let opened = ClientEvent::Opened {
-            conn,
-            addr,
-            write,
-            control,
-            slot: Some(slot.clone()),
-        };
-        if shared.events.send(opened).await.is_err() {
+        let client = shared.create_client(conn, addr, write, slot.clone());
+        let inbound = client.share_inbound();
+        if shared
+            .events
+            .send(ClientEvent::Opened(client))
+            .await
+            .is_err()
+        {
             return;
         }
-        let reader = read_client(shared.clone(), read, permit, conn, addr.ip(), slot);
+        let reader = read_client(shared.clone(), conn, read, inbound, slot);
         shared.runtime.spawn("client", reader);
     }
 }

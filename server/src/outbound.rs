@@ -3,6 +3,7 @@
 
 use crate::wire::{put_client_frame, put_client_length};
 use bytes::Bytes;
+use gamekeeper_core::base::invariant::{Inconsistency, require};
 use gamekeeper_core::base::memory::{Account, Charge, Use};
 use std::collections::VecDeque;
 use std::io;
@@ -265,6 +266,19 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
             self.is_listed = false;
         }
         done
+    }
+
+    pub(crate) fn check_invariants(&self) -> Result<(), Inconsistency> {
+        let outgoing = &self.outgoing;
+        let bytes =
+            outgoing.chunks.iter().map(Bytes::len).sum::<usize>() + outgoing.staged.capacity();
+        outgoing
+            .charge
+            .check("output is charged", bytes.saturating_sub(1))?;
+        require(
+            "unsent output is listed or gated",
+            self.backlog() == 0 || self.is_listed || self.is_gated,
+        )
     }
 
     /// Keeps the socket to send the remaining bytes unless they are gated.

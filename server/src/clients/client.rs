@@ -1,244 +1,226 @@
-//! The event loop's state for a client connection: its socket and its queued requests.
+//! One client connection: its input, its output, and what the state machine has requested for it.
+//!
+//! The methods that change a client only record facts. [`Client::next_change`] derives what follows.
 
+use super::inbound::{Arrival, Inbound, Intake, Mode, lock};
 use super::policy::{
-    self, Holder, InputPace, Need, OutputPace, READ_BYTES_MIN, SpillLimit, Thresholds,
+    self, FrameSize, Holder, Need, OutputPace, READ_BYTES_MIN, SpillLimit, Thresholds,
 };
-use super::read_control::ReadControl;
-use super::reader::Frames;
-use super::spill;
-use crate::outbound::WriteBuffer;
-use crate::wire::ReadEnd;
-use crate::wire::{is_authentication, is_ping, peek_client_frame, remove_pings, take_client_frame};
-use bytes::Bytes;
-use gamekeeper_core::base::memory::{Account, Charge, Use};
-use gamekeeper_core::base::{ConnId, Mono};
-use std::collections::VecDeque;
+use crate::outbound::{Slot, WriteBuffer};
+use gamekeeper_core::base::ConnId;
+use gamekeeper_core::base::invariant::{Inconsistency, require, require_eq};
+use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
+use gamekeeper_core::server::Input;
+use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 
-/// The memory of a [`Batch`] in addition to its frames, in bytes.
-const BATCH_BYTES: usize = 128;
-
-/// Complete frames, with their headers, as they were read.
-struct Batch {
-    frames: Bytes,
-    /// The original length of `frames`.
-    bytes: usize,
-    received: Mono,
-    reservation: Option<Charge>,
+/// Whether the state machine accepts the client's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pause {
+    None,
+    Brief,
+    /// The pause has lasted until a periodic check. Most pauses are shorter, and need no spill.
+    Stalled,
 }
 
-impl Batch {
-    /// The memory that no reservation covers, in bytes.
-    fn unreserved_bytes(&self) -> usize {
-        if self.reservation.is_some() {
-            0
-        } else {
-            self.bytes + BATCH_BYTES
-        }
-    }
+/// The outcome of the last attempt to write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastWrite {
+    Accepted,
+    /// The kernel has not accepted all bytes.
+    Refused,
+    /// Gated output is not offered to the socket, which may still be full.
+    GatedAfterRefusal,
+}
+
+/// The client's place in the fair queue of requests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Turn {
+    Idle,
+    /// Its pause has begun or ended. It queues behind the newly arrived requests of other clients.
+    Yielding,
+    Queued,
+    Running,
+    /// The reports that have waited for the turn are due before the client queues again.
+    Finishing,
+}
+
+/// Something that the state of a client requires, and that has not been done yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Change {
+    /// Report that the socket has become full, or has drained.
+    ReportFull(bool),
+    ReportCertificate,
+    ReportReading,
+    ReportArrival,
+    LimitSpill(Option<SpillLimit>),
+    ResumeSpill,
+    WakeReader,
+    AwaitMemory(FrameSize),
+    Schedule,
+    FinishTurn,
+    Close,
 }
 
 pub(crate) struct Client<W> {
-    pub(crate) control: ReadControl,
-    pub(crate) buffer: WriteBuffer<W>,
+    pub(crate) conn: ConnId,
     pub(crate) addr: SocketAddr,
-    pub(crate) account: Account,
-    pub(crate) input_pace: InputPace,
-    pub(crate) output_pace: OutputPace,
-    /// True once the client has sent a complete frame. After that, its bytes cannot be a
-    /// four-letter command.
-    pub(crate) sent_frame: bool,
-    /// The state machine has paused this connection and accepts no requests from it.
-    pub(crate) paused: bool,
-    /// The pause has lasted until a periodic check. Most pauses are shorter, and need no spill.
-    pub(crate) is_stalled: bool,
-    pub(super) spill_limit: Option<SpillLimit>,
-    /// Bytes have arrived since the state machine last learned that the client is active.
-    pub(crate) has_arrival: bool,
-    /// The client is in one of the driver's queues, because its next response is deferred.
-    pub(crate) needs_capacity: bool,
-    /// The least capacity that the deferred response needs, in bytes.
-    pub(crate) needed_bytes: usize,
+    pub(super) account: Account,
     limits: Arc<Thresholds>,
-    /// Bytes that the client has read since its progress was last reported.
-    read: usize,
-    /// Queued requests, in order. The queue is bounded by the reader's read-ahead limit.
-    waiting: VecDeque<Batch>,
-    /// The sum of [`Batch::unreserved_bytes`], and its charge.
-    waiting_bytes: usize,
-    waiting_charge: Charge,
-    /// The number of batches at the front of `waiting` whose pings have been removed.
-    scanned: usize,
-    /// The last scanned batch has a request that pings must not overtake.
-    has_barrier: bool,
-    /// The removed pings that the state machine has not received yet.
-    pings: usize,
-    /// The number of frames handled, counted from the connect request or the last authentication
-    /// attempt. A second frame shows that the state machine has accepted the first.
-    frames: u64,
-    /// The last write has left bytes that the kernel did not accept.
-    pub(crate) is_refused: bool,
+    inbound: Arc<Mutex<Inbound>>,
+    pub(crate) buffer: WriteBuffer<W>,
+    last_write: LastWrite,
+    pub(super) output_pace: OutputPace,
+    /// What the client has read while its requests were blocked, since that was last reported.
+    pub(super) read_bytes: usize,
+
+    // What the state machine has requested. The gate is in `buffer`.
+    pub(super) pause: Pause,
+    /// The least capacity that the deferred response needs, if there is one.
+    pub(super) deferred_bytes: Option<usize>,
+
+    // What has been settled.
+    pub(super) turn: Turn,
+    /// The next frame is in the queue for memory.
+    pub(super) is_frame_queued: bool,
     /// The value of [`Client::is_full`] that the state machine knows.
-    pub(crate) was_full: bool,
-    /// The client is in the driver's queue of ready clients.
-    pub(crate) is_scheduled: bool,
-    /// Why reading has ended. Handled after the queued requests.
-    pub(crate) end: Option<ReadEnd>,
+    pub(super) is_reported_full: bool,
+    /// The first frame is complete, and the client's certificate has been reported if it has one.
+    pub(crate) has_sent_frame: bool,
 }
 
 impl<W: AsyncWrite + Unpin> Client<W> {
-    pub(crate) fn new(
-        control: ReadControl,
-        buffer: WriteBuffer<W>,
+    pub(super) fn new(
+        conn: ConnId,
         addr: SocketAddr,
-        account: Account,
+        write: W,
+        slot: Slot,
+        pool: &MemoryPool,
         limits: Arc<Thresholds>,
     ) -> Client<W> {
+        let account = pool.account(conn, addr.ip());
+        let charge = account.charge(Use::Responses);
         Client {
-            control,
-            buffer,
+            conn,
             addr,
-            sent_frame: false,
-            paused: false,
-            is_stalled: false,
-            spill_limit: None,
-            has_arrival: false,
-            needs_capacity: false,
-            needed_bytes: 0,
-            waiting_bytes: 0,
-            waiting_charge: account.charge(Use::ReadAhead),
+            inbound: Arc::new(Mutex::new(Inbound::new(account.clone(), limits.clone()))),
+            buffer: WriteBuffer::new(write, charge, limits.output_chunk_bytes, Some(slot)),
             account,
-            input_pace: InputPace::default(),
-            output_pace: OutputPace::default(),
             limits,
-            read: 0,
-            waiting: VecDeque::new(),
-            scanned: 0,
-            has_barrier: false,
-            pings: 0,
-            frames: 0,
-            is_refused: false,
-            was_full: false,
-            is_scheduled: false,
-            end: None,
+            last_write: LastWrite::Accepted,
+            output_pace: OutputPace::default(),
+            read_bytes: 0,
+            pause: Pause::None,
+            deferred_bytes: None,
+            turn: Turn::Idle,
+            is_frame_queued: false,
+            is_reported_full: false,
+            has_sent_frame: false,
         }
     }
 
-    pub(crate) fn received(&mut self, frames: Frames, received: Mono) {
-        let batch = Batch {
-            bytes: frames.bytes.len(),
-            frames: frames.bytes,
-            received,
-            reservation: frames.reservation,
-        };
-        self.waiting_bytes += batch.unreserved_bytes();
-        self.waiting_charge.set(self.waiting_bytes);
-        self.waiting.push_back(batch);
-        self.input_pace = InputPace::default();
+    pub(super) fn inbound(&self) -> MutexGuard<'_, Inbound> {
+        lock(&self.inbound)
     }
 
-    /// Removes a batch whose frames have all been handled.
-    fn remove_batch(&mut self, at: usize) {
-        let batch = self.waiting.remove(at).expect("the batch exists");
-        self.control.handled(batch.bytes);
-        self.waiting_bytes -= batch.unreserved_bytes();
-        self.waiting_charge.set(self.waiting_bytes);
+    /// The reader's reference to the input.
+    pub(crate) fn share_inbound(&self) -> Weak<Mutex<Inbound>> {
+        Arc::downgrade(&self.inbound)
+    }
+
+    /// The first thing that remains to be done for this client, or `None` if it is settled.
+    pub(super) fn next_change(&self) -> Option<Change> {
+        let is_full = self.is_full();
+        if is_full && !self.is_reported_full {
+            return Some(Change::ReportFull(true));
+        }
+        // The rest can wait for the end of the turn, which saves a lock per request.
+        if self.turn == Turn::Running {
+            return None;
+        }
+        let inbound = self.inbound();
+        self.next_input_change(&inbound)
+            .or_else(|| self.next_turn_change(&inbound, is_full))
+    }
+
+    /// The changes that do not depend on the client's turn.
+    fn next_input_change(&self, inbound: &Inbound) -> Option<Change> {
+        let awaited = inbound.buffer().awaited();
+        if inbound.buffer().has_seen_frame() && !self.has_sent_frame {
+            Some(Change::ReportCertificate)
+        } else if inbound.arrival() == Some(Arrival::WithoutFrames) {
+            Some(Change::ReportArrival)
+        } else if self.read_bytes >= READ_BYTES_MIN {
+            Some(Change::ReportReading)
+        } else if let Some(size) = awaited
+            && !self.is_frame_queued
+        {
+            Some(Change::AwaitMemory(size))
+        } else if inbound.spill().limit() != self.spill_limit() {
+            Some(Change::LimitSpill(self.spill_limit()))
+        } else if inbound.spill().can_resume() {
+            Some(Change::ResumeSpill)
+        } else {
+            inbound.must_wake_reader().then_some(Change::WakeReader)
+        }
+    }
+
+    fn next_turn_change(&self, inbound: &Inbound, is_full: bool) -> Option<Change> {
+        let has_ended = inbound.mode() == Mode::Ended
+            && inbound.frames().is_empty()
+            && self.deferred_bytes.is_none();
+        match self.turn {
+            Turn::Yielding | Turn::Queued | Turn::Running => None,
+            // A four-letter command waits in the fair queue like a request.
+            Turn::Idle if inbound.frames().is_ready(self.intake()) || inbound.may_be_command() => {
+                Some(Change::Schedule)
+            }
+            // Before the turn, notifications would refill the socket and block the requests again.
+            _ if self.is_reported_full && !is_full => Some(Change::ReportFull(false)),
+            _ if inbound.arrival().is_some() => Some(Change::ReportArrival),
+            _ if has_ended => Some(Change::Close),
+            Turn::Finishing => Some(Change::FinishTurn),
+            Turn::Idle => None,
+        }
+    }
+
+    /// Decides which frames are handled. The others wait, and soon stop the reader.
+    fn intake(&self) -> Intake {
+        if self.buffer.backlog() > self.limits.unread_bytes_max {
+            Intake::Nothing
+        } else if self.pause != Pause::None {
+            Intake::OvertakingPings
+        } else if !self.has_memory() {
+            Intake::LeadingPings
+        } else {
+            Intake::Everything
+        }
     }
 
     /// Lets the reader spill while the requests cannot be handled, so that pings still arrive.
-    pub(crate) fn update_spill(&mut self) {
-        let limit = if self.is_refused {
+    pub(super) fn spill_limit(&self) -> Option<SpillLimit> {
+        if self.last_write != LastWrite::Accepted {
             Some(SpillLimit::Pool)
-        } else if self.buffer.is_gated() {
-            // Gated output is not offered to the socket, which may still be full.
-            self.spill_limit.or(Some(SpillLimit::Short))
+        } else if self.buffer.is_gated() || self.pause == Pause::Stalled {
+            Some(SpillLimit::Short)
         } else {
-            self.is_stalled.then_some(SpillLimit::Short)
-        };
-        if limit.is_some() || self.spill_limit.is_some() {
-            let has_room = limit.is_some_and(|it| spill::has_room(it, &self.account, &self.limits));
-            self.control.set_spill_limit(limit, has_room);
+            None
         }
-        self.spill_limit = limit;
-    }
-
-    pub(super) fn holder(&self, conn: ConnId) -> Holder {
-        let held = self.account.usage();
-        Holder {
-            conn,
-            held_bytes: held.total(),
-            input_bytes: held[Use::ReadAhead] + held[Use::Requests],
-            spilled_bytes: held[Use::Spills],
-            address_bytes: self.account.address_usage().total(),
-            is_refused: self.is_refused,
-            is_spill_full: self.spill_limit == Some(SpillLimit::Pool) && self.control.is_stopped(),
-            is_late_sender: self.input_pace.is_late(),
-            is_late_reader: self.output_pace.is_late(),
-        }
-    }
-
-    /// True if nothing but memory keeps the client waiting.
-    pub(super) fn is_due(&self, need: Need) -> bool {
-        self.buffer.backlog() == 0
-            && match need {
-                Need::Frame(_) => !self.paused && !self.needs_capacity && !self.has_input(),
-                Need::Response(_) => true,
-            }
-    }
-
-    /// True if requests wait for the state machine.
-    pub(crate) fn has_input(&self) -> bool {
-        !self.waiting.is_empty()
-    }
-
-    /// True once reading has ended and every request has been handled.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.end.is_some() && self.waiting.is_empty() && !self.needs_capacity
-    }
-
-    /// Whether there may be a request or a ping to handle. Unsent responses apply backpressure.
-    pub(crate) fn is_ready(&self) -> bool {
-        let has_input = if self.paused {
-            self.frames > 1 && !self.has_barrier && self.scanned < self.waiting.len()
-        } else {
-            !self.waiting.is_empty()
-        };
-        (has_input || self.pings > 0)
-            && self.buffer.backlog() <= self.limits.unread_bytes_max
-            && (self.has_memory() || self.is_ping_next())
-    }
-
-    fn peek_frame(&self) -> Option<&[u8]> {
-        peek_client_frame(&self.waiting.front()?.frames)
-    }
-
-    fn is_ping_next(&self) -> bool {
-        self.paused || self.pings > 0 || self.peek_frame().is_some_and(is_ping)
     }
 
     /// Whether notifications must stay in the state machine's event log, which all clients share.
-    pub(crate) fn is_full(&self) -> bool {
-        self.buffer.backlog() > self.account.limit_output(self.limits.full_bytes)
-            && (self.is_refused || self.buffer.is_gated() || !self.has_capacity())
+    fn is_full(&self) -> bool {
+        let backlog = self.buffer.backlog();
+        backlog > 0
+            && (self.is_refused() || self.buffer.is_gated() || !self.has_capacity())
+            && backlog > self.account.limit_output(self.limits.full_bytes)
     }
 
-    /// Takes a ping out of the requests that wait while the connection is paused. Returns false if
-    /// there is none.
-    pub(crate) fn take_ping(&mut self) -> bool {
-        while self.paused && self.pings == 0 && self.is_ready() {
-            let batch = &mut self.waiting[self.scanned];
-            self.pings = remove_pings(&mut batch.frames, &mut self.has_barrier);
-            if batch.frames.is_empty() {
-                self.remove_batch(self.scanned);
-            } else {
-                self.scanned += 1;
-            }
-        }
-        let has_ping = self.pings > 0 && self.is_ready();
-        self.pings -= usize::from(has_ping);
-        has_ping
+    pub(super) fn is_refused(&self) -> bool {
+        self.last_write == LastWrite::Refused
     }
 
     /// Whether the client may get more output before it has read what it has.
@@ -246,19 +228,55 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         self.buffer.backlog() <= self.limits.unread_bytes_max && self.has_memory()
     }
 
+    /// Whether the pool lets the client's unread output grow.
     fn has_memory(&self) -> bool {
         self.buffer.backlog() < self.limits.small_bytes
             || !self.buffer.is_overdraft() && self.account.has_ample_room(Use::Responses)
     }
 
     /// The capacity for a deferred response that needs `bytes`, or `None` if it must wait.
-    pub(crate) fn response_capacity(&self, bytes: usize) -> Option<usize> {
+    pub(super) fn response_capacity(&self, bytes: usize) -> Option<usize> {
         self.has_capacity()
             .then(|| self.account.room(Use::Responses))
             .filter(|room| *room >= bytes)
     }
 
-    /// Whether another frame of this length fits within the backlog limit.
+    /// True if nothing but memory keeps the client waiting.
+    pub(super) fn is_due(&self, need: Need) -> bool {
+        self.buffer.backlog() == 0
+            && match need {
+                Need::Frame(_) => {
+                    self.pause == Pause::None
+                        && self.deferred_bytes.is_none()
+                        && self.inbound().frames().is_empty()
+                }
+                Need::Response(_) => true,
+            }
+    }
+
+    pub(super) fn holder(&self) -> Holder {
+        let held = self.account.usage();
+        let inbound = self.inbound();
+        Holder {
+            conn: self.conn,
+            held_bytes: held.total(),
+            input_bytes: held[Use::ReadAhead] + held[Use::Requests],
+            spilled_bytes: held[Use::Spills],
+            address_bytes: self.account.address_usage().total(),
+            is_refused: self.is_refused(),
+            is_spill_full: inbound.spill().limit() == Some(SpillLimit::Pool)
+                && inbound.mode() == Mode::Stop,
+            is_late_sender: inbound.is_late(),
+            is_late_reader: self.output_pace.is_late(),
+        }
+    }
+
+    /// Removes the next request or ping that may be handled.
+    pub(super) fn next_input(&mut self) -> Option<Input> {
+        self.inbound().next_input(self.conn, self.intake())
+    }
+
+    /// Whether another frame of this length fits within [`policy::backlog_limit`].
     pub(crate) fn admits_frame(&mut self, frame_bytes: usize) -> bool {
         let is_overdrawn = self.account.pool().is_overdrawn() && !self.buffer.is_overdraft();
         let overdrawn_room = is_overdrawn.then(|| self.account.room(Use::Responses));
@@ -266,52 +284,65 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             .is_some_and(|limit| self.buffer.admits_frame(frame_bytes, limit))
     }
 
-    /// Records that the client has read `bytes`. Returns true if the state machine must be
-    /// notified. That is the case each time the client has read [`READ_BYTES_MIN`] bytes while its
-    /// requests are blocked, because reading may then be the only sign that the client is alive.
-    pub(crate) fn record_progress(&mut self, bytes: usize) -> bool {
-        self.output_pace.record_read(bytes);
-        if self.waiting.is_empty() && self.pings == 0 || self.is_ready() {
-            return false;
+    /// Writes what the socket accepts; see [`WriteBuffer::poll_write`].
+    pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let before = self.buffer.backlog();
+        let written = self.buffer.poll_write(cx);
+        if written.is_pending() {
+            self.last_write = LastWrite::Refused;
+            self.record_read(before - self.buffer.backlog());
+        } else {
+            let may_be_full = self.buffer.is_gated() && self.last_write != LastWrite::Accepted;
+            self.last_write = if may_be_full {
+                LastWrite::GatedAfterRefusal
+            } else {
+                LastWrite::Accepted
+            };
+            self.output_pace = OutputPace::default();
         }
-        self.read += bytes;
-        let reported = self.read >= READ_BYTES_MIN;
-        if reported {
-            self.read = 0;
-        }
-        reported
+        written
     }
 
-    /// Returns the next request and its arrival time, if the connection is ready.
-    pub(crate) fn next_frame(&mut self) -> Option<(Bytes, Mono)> {
-        if self.paused || !self.is_ready() {
-            return None;
+    fn record_read(&mut self, bytes: usize) {
+        self.output_pace.record_read(bytes);
+        // While its requests are blocked, reading may be the only sign that the client is alive.
+        if bytes > 0 && self.has_blocked_input() {
+            self.read_bytes += bytes;
         }
-        let batch = self.waiting.front_mut()?;
-        let frame = take_client_frame(&mut batch.frames)?;
-        self.frames = if is_authentication(&frame) {
-            1
-        } else {
-            self.frames + 1
-        };
-        // The frame renews the session, which saves a step.
-        self.has_arrival = false;
-        let received = batch.received;
-        if batch.frames.is_empty() {
-            self.scanned = self.scanned.saturating_sub(1);
-            self.has_barrier &= self.scanned > 0;
-            self.remove_batch(0);
+    }
+
+    fn has_blocked_input(&self) -> bool {
+        let inbound = self.inbound();
+        inbound.frames().is_ready(Intake::Everything) && !inbound.frames().is_ready(self.intake())
+    }
+
+    /// Checks the charges and, unless it is about to be settled, that nothing remains to be done.
+    pub(super) fn check_invariants(&self, is_unsettled: bool) -> Result<(), Inconsistency> {
+        self.inbound().check_invariants()?;
+        self.buffer.check_invariants()?;
+        if is_unsettled || self.inbound().is_announced() {
+            return Ok(());
         }
-        Some((frame, received))
+        // Other clients change the pool at any time. The next write or periodic check catches up with that.
+        let depends_on_pool = self.buffer.backlog() >= self.limits.small_bytes;
+        let missed = self.next_change().filter(|change| match change {
+            Change::ResumeSpill => false,
+            Change::ReportFull(_) | Change::Schedule => !depends_on_pool,
+            _ => true,
+        });
+        require_eq("settling a client again changes nothing", None, missed)?;
+        let has_reason =
+            self.turn != Turn::Idle || self.pause != Pause::None || self.buffer.backlog() > 0;
+        require(
+            "a request waits for its turn, a pause or unread output",
+            has_reason || self.inbound().frames().is_empty(),
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clients::read_control::permit;
-    use gamekeeper_core::base::ConnId;
-    use gamekeeper_core::base::memory::MemoryPool;
 
     #[test]
     fn an_overdrawn_pool_admits_the_response_that_it_has_granted() {
@@ -319,19 +350,14 @@ mod tests {
         let mut others = pool.charge(Use::Replication);
         others.set(2 * pool.size());
         let addr = SocketAddr::from(([10, 0, 0, 1], 1));
-        let account = pool.account(ConnId(1), addr.ip());
-        let buffer = WriteBuffer::new(
-            tokio::io::sink(),
-            account.charge(Use::Responses),
-            256 << 10,
-            None,
-        );
+        let limits = Thresholds::of(&pool).into();
         let mut client = Client::new(
-            permit(1).0,
-            buffer,
+            ConnId(1),
             addr,
-            account,
-            Thresholds::of(&pool).into(),
+            tokio::io::sink(),
+            Arc::new(()),
+            &pool,
+            limits,
         );
         let capacity = client
             .response_capacity(900_000)

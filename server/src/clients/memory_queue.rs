@@ -4,6 +4,7 @@
 //! room does not block those behind it.
 
 use super::client::Client;
+use super::inbound::Mode;
 use super::policy::{
     self, Claim, FrameSize, Grant, Need, PoolUsage, REVIEW_MS, Room, Shortage, Thresholds,
 };
@@ -25,21 +26,23 @@ pub(crate) struct Waiter {
 pub(crate) struct Review {
     /// The waiting clients whose sessions must be renewed, because their pings may be unread.
     pub(crate) renewed: Vec<ConnId>,
+    /// The clients whose reservations must lapse.
+    pub(crate) lapsed: Vec<ConnId>,
     pub(crate) shortage: Option<Shortage>,
 }
 
-pub(crate) struct MemoryQueue {
+pub(super) struct MemoryQueue {
     pool: MemoryPool,
     limits: Arc<Thresholds>,
     /// Oldest first.
-    pub(crate) waiters: VecDeque<Waiter>,
+    pub(super) waiters: VecDeque<Waiter>,
     /// The connection whose frame has last exceeded the pool.
     overdrawing: Option<Account>,
     review_at: Mono,
 }
 
 impl MemoryQueue {
-    pub(crate) fn new(pool: MemoryPool, limits: Arc<Thresholds>) -> MemoryQueue {
+    pub(super) fn new(pool: MemoryPool, limits: Arc<Thresholds>) -> MemoryQueue {
         MemoryQueue {
             pool,
             limits,
@@ -49,7 +52,7 @@ impl MemoryQueue {
         }
     }
 
-    pub(crate) fn push(&mut self, conn: ConnId, need: Need) {
+    pub(super) fn push(&mut self, conn: ConnId, need: Need) {
         self.waiters.push_back(Waiter {
             conn,
             need,
@@ -57,10 +60,10 @@ impl MemoryQueue {
         });
     }
 
-    /// Reserves the memory for a client's next frame. Returns false if the client must wait.
-    pub(crate) fn grant_frame<W: AsyncWrite + Unpin>(
+    /// Returns true if a client's next frame may reserve its memory, which the caller must then do.
+    pub(super) fn admit_frame<W: AsyncWrite + Unpin>(
         &mut self,
-        client: &mut Client<W>,
+        client: &Client<W>,
         size: FrameSize,
     ) -> bool {
         // A connection with a steady pipeline always has requests, long after its overdraft.
@@ -74,15 +77,11 @@ impl MemoryQueue {
             Grant::WithinRoom => {}
             Grant::Overdraft => self.overdrawing = Some(client.account.clone()),
         }
-        let mut charge = client.account.charge(Use::Requests);
-        charge.set(size.reserved_bytes);
-        client.control.grant(charge);
-        client.input_pace.record_grant();
         true
     }
 
     /// Returns the capacity for a client's next response, or `None` if the client must wait.
-    pub(crate) fn grant_response<W: AsyncWrite + Unpin>(
+    pub(super) fn grant_response<W: AsyncWrite + Unpin>(
         &self,
         client: &mut Client<W>,
         bytes: usize,
@@ -99,33 +98,29 @@ impl MemoryQueue {
     }
 
     /// The time at which [`MemoryQueue::review`] must be called next.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub(super) fn deadline(&self) -> Option<Mono> {
         (!self.waiters.is_empty() || self.pool.is_overdrawn()).then_some(self.review_at)
     }
 
-    pub(crate) fn review<W: AsyncWrite + Unpin>(
+    pub(super) fn review<W: AsyncWrite + Unpin>(
         &mut self,
         now: Mono,
-        clients: &mut BTreeMap<ConnId, Client<W>>,
+        clients: &mut BTreeMap<ConnId, Box<Client<W>>>,
     ) -> Review {
         self.review_at = now.plus_ms(REVIEW_MS);
+        let mut review = Review::default();
         let mut arriving_bytes = 0;
         for client in clients.values_mut() {
-            if let Some(bytes) = client.control.partial_bytes()
-                && client
-                    .input_pace
-                    .review(bytes, client.control.is_inflated())
-            {
-                client.control.lapse();
+            if client.inbound().review() {
+                review.lapsed.push(client.conn);
             }
-            if client.is_refused {
+            if client.is_refused() {
                 let held = client.account.usage();
                 client.output_pace.review(held.total(), held[Use::Spills]);
-            } else if client.control.partial_bytes().is_some() {
+            } else if client.inbound().is_frame_arriving() {
                 arriving_bytes += client.account.usage()[Use::Requests];
             }
         }
-        let mut review = Review::default();
         let mut claims = Vec::new();
         for waiter in &mut self.waiters {
             let Some(client) = clients
@@ -135,7 +130,7 @@ impl MemoryQueue {
                 continue;
             };
             waiter.reviews += 1;
-            if client.control.is_stopped() && policy::renews_session(waiter.reviews) {
+            if client.inbound().mode() == Mode::Stop && policy::renews_session(waiter.reviews) {
                 review.renewed.push(waiter.conn);
             }
             if client.is_due(waiter.need) {

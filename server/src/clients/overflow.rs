@@ -4,7 +4,6 @@
 //! four-letter command with a short response, the driver responds. Otherwise the connection is
 //! closed. A new connection evicts the oldest one, so idle connections cannot keep monitoring out.
 
-use super::read_control::permit;
 use super::shared::{ClientEvent, Shared};
 use crate::wire::{FrameError, ReadEnd};
 use gamekeeper_core::base::ConnId;
@@ -72,24 +71,15 @@ impl Overflow {
             if !COMMANDS.contains(&&word) {
                 return;
             }
-            let Ok(_in_flight) = commands.try_acquire() else {
+            let Ok(in_flight) = commands.try_acquire_owned() else {
                 return;
             };
-            let (control, permit) = permit(shared.config.read_ahead_bytes);
-            let slot = None;
-            let opened = ClientEvent::Opened {
-                conn,
-                addr,
-                write,
-                control,
-                slot,
-            };
+            let client = shared.create_client(conn, addr, write, Arc::new(in_flight));
             let length = i32::from_be_bytes(word).into();
-            let end = ReadEnd::Wire(FrameError::Length { length });
-            for event in [opened, ClientEvent::Gone { conn, end }] {
-                let _ended = shared.events.send(event).await;
-            }
-            permit.closed().await;
+            client
+                .inbound()
+                .finish(ReadEnd::Wire(FrameError::Length { length }));
+            let _ended = shared.events.send(ClientEvent::Opened(client)).await;
         });
     }
 }

@@ -229,9 +229,9 @@ pub(super) fn may_lapse(part_bytes: usize, read_ahead_bytes: usize, limits: &Thr
         || read_ahead_bytes + part_bytes <= limits.lapsed_bytes_max
 }
 
-/// How much a connection may [spill](super::spill).
+/// How much a connection may spill (`inbound/spill.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum SpillLimit {
+pub(crate) enum SpillLimit {
     /// Only its first bytes. The client waits for this server, so it needs backpressure.
     Short,
     /// All its room in the pool. The client does not read, so the pool can evict it.
@@ -374,7 +374,7 @@ pub(super) fn renews_session(reviews: u64) -> bool {
 
 /// The progress of a client's incomplete frame.
 #[derive(Default)]
-pub(crate) struct InputPace {
+pub(super) struct InputPace {
     /// The received part of the frame at its last progress.
     partial_bytes: usize,
     idle_reviews: u64,
@@ -408,7 +408,7 @@ impl InputPace {
 
 /// The progress of a client whose socket refuses output.
 #[derive(Default)]
-pub(crate) struct OutputPace {
+pub(super) struct OutputPace {
     /// The reviews of the current period, and the bytes that the client has read in it.
     reviews: u64,
     read_bytes: usize,

@@ -1,13 +1,11 @@
 //! State shared by the tasks that serve clients, and the events that they send to the driver.
 
-use super::policy::{FrameSize, Thresholds};
-use super::read_control::ReadControl;
-use super::reader::Frames;
-use super::slots::ClientSlot;
+use super::client::Client;
+use super::policy::Thresholds;
 use crate::config::HostConfig;
-use crate::wire::ReadEnd;
+use crate::outbound::Slot;
+use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::memory::MemoryPool;
-use gamekeeper_core::base::{ConnId, Mono};
 use gamekeeper_runtime::Runtime;
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -15,28 +13,11 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 pub(crate) enum ClientEvent<W> {
-    /// A client was accepted.
-    Opened {
+    Opened(Box<Client<W>>),
+    /// The reader has changed the client's input, so the driver must settle the client.
+    Readable {
         conn: ConnId,
-        addr: SocketAddr,
-        write: W,
-        control: ReadControl,
-        /// `None` for a monitoring command that is served beyond the connection limit.
-        slot: Option<Arc<ClientSlot>>,
     },
-    /// A client's next frame waits for memory.
-    NeedsMemory { conn: ConnId, size: FrameSize },
-    Frames {
-        conn: ConnId,
-        frames: Frames,
-        received: Mono,
-        /// False if no bytes have [arrived](crate::clients::arrivals), for example because the frames were spilled.
-        has_arrival: bool,
-    },
-    /// Bytes have arrived that were spilled, or that complete no frame.
-    Active { conn: ConnId },
-    /// Reading from a client has ended.
-    Gone { conn: ConnId, end: ReadEnd },
 }
 
 pub(crate) struct Shared<R: Runtime> {
@@ -47,4 +28,17 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) limits: Arc<Thresholds>,
     /// Dropped when the last of these tasks has ended. `serve` waits for that before it returns.
     pub(crate) _alive: mpsc::Sender<Infallible>,
+}
+
+impl<R: Runtime> Shared<R> {
+    pub(crate) fn create_client(
+        &self,
+        conn: ConnId,
+        addr: SocketAddr,
+        write: R::Write,
+        slot: Slot,
+    ) -> Box<Client<R::Write>> {
+        let limits = self.limits.clone();
+        Box::new(Client::new(conn, addr, write, slot, &self.memory, limits))
+    }
 }

@@ -7,7 +7,7 @@
 //! [`CLIENT_BYTES_PER_ROUND`] or [`CLIENT_MS_PER_ROUND`]. Clients that were waiting for capacity
 //! then get another [`CLIENT_MS_PER_ROUND`]. One long request can overrun either time budget.
 //!
-//! Clients with queued requests are served in time slices of at most [`TIME_SLICE_NS`], with fair
+//! Clients with queued requests are served in time slices of at most `TIME_SLICE_NS`, with fair
 //! queueing per address. One address therefore delays another by at most one time slice, or by one
 //! request if that takes longer. After such a long request, clients wait while the driver catches
 //! up on the traffic between servers ([`LinkPriority`]).
@@ -18,33 +18,29 @@
 //! * A closed connection is removed immediately. Its late frames are not passed to the state
 //!   machine (ZOOKEEPER-4907), and output to it is dropped. The state machine is notified exactly
 //!   once that a connection has ended, unless it closed the connection itself.
+//! * Clients are [settled](Clients::settle) after every step, and before the driver sleeps.
 //! * The state machine receives no frame from a paused client, only its pings.
 
+mod clients;
 mod outputs;
 
-use crate::clients::client::Client;
-use crate::clients::policy::Need;
-use crate::clients::reader::Frames;
 use crate::clients::{ClientEvent, Clients};
 use crate::lingering::Lingering;
 use crate::log::RateLimiter;
-use crate::monitor::{Flow, Monitor, Report};
+use crate::monitor::{Flow, Monitor};
 use crate::outbound::WriteBuffer;
 use crate::peers::link::PeerLink;
 use crate::peers::read_ahead::ReadControl;
 use crate::peers::{LinkEvent, Shared};
-use crate::wire::{FrameError, ReadEnd, take_peer_frame};
+use crate::wire::take_peer_frame;
 use bytes::Bytes;
 use gamekeeper_core::base::memory::Use;
-use gamekeeper_core::base::time::NS_PER_MS;
-use gamekeeper_core::base::{ConnId, Event, Limit, LinkId, Mono, Now, Offender, earlier};
+use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
 use std::collections::BTreeMap;
-use std::io;
 use std::mem;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
@@ -61,14 +57,6 @@ const CLIENT_MS_PER_ROUND_MAX: u64 = 100;
 
 /// Budget for disk completions in one round.
 const DISK_MS_PER_ROUND: u64 = 5;
-
-/// Budget for one client's time slice, in bytes and in time. The more clients wait, the shorter the
-/// slice is, so that they share one round.
-const TIME_SLICE_BYTES: usize = 64 << 10;
-const TIME_SLICE_NS: RangeInclusive<u64> = 100_000..=1_000_000;
-
-/// What a ping of a paused client counts toward these budgets, in bytes.
-const PING_BYTES: usize = 8;
 
 /// While link events are backlogged, clients are served only once per this many link events. The
 /// count is not reset when a round ends or the driver yields. With a smaller number, a busy client
@@ -160,7 +148,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     link_priority: Option<LinkPriority>,
-    /// Inputs for the state machine in the next round, mostly about closed connections.
+    /// Inputs for the state machine in the next round, about closed connections.
     reports: Vec<Input>,
     link_inbox: Vec<LinkEvent<R::Write>>,
     client_inbox: Vec<ClientEvent<R::Write>>,
@@ -256,8 +244,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut now = self.shared.runtime.now();
         if now.mono >= self.reclaim_at {
             self.reclaim_at = now.mono.plus_ms(RECLAIM_MS);
-            self.reclaim_memory();
-            self.review_spills(now);
+            self.reclaim_memory(now);
         }
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         for _ in 0..ROUNDS_MAX {
@@ -271,6 +258,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             more |= self.take_client_events(cx);
             self.link_events_taken += self.shared.config.drain_max;
             let begun = self.shared.runtime.now();
+            self.settle(begun);
             self.link_priority.take_if(|it| it.end() <= begun.mono);
             let budget_ms = self.client_budget_ms(begun.mono.ms_since(now.mono));
             let serves_clients = self.link_priority.is_none();
@@ -290,6 +278,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 return;
             }
             now = self.shared.runtime.now();
+            // The writes may have let readers spill, and those run as soon as the driver yields.
+            self.settle(now);
             if serves_clients && client_ms >= budget_ms + CLIENT_MS_PER_ROUND {
                 let limit = now.mono.plus_ms(client_ms);
                 let progress_at = now.mono;
@@ -303,9 +293,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             // A channel registers the waker only when it is polled while empty, so the driver may
             // sleep only after a round without any event.
             let was_idle = before == (self.steps, self.io_events);
-            let has_ready = serves_clients && !self.clients.ready.is_empty();
-            let has_reports = !self.reports.is_empty() || !self.clients.fill_changes.is_empty();
-            if was_idle && !has_ready && self.clients.resumed.is_empty() && !has_reports {
+            let has_ready = serves_clients && self.clients.ready_count() > 0;
+            if was_idle && !has_ready && self.clients.is_settled() && self.reports.is_empty() {
                 return;
             }
         }
@@ -339,26 +328,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn report(&mut self, now: Now) {
-        self.report_fill_changes(now);
+        self.settle(now);
         for input in mem::take(&mut self.reports) {
             self.step(now, input);
-        }
-    }
-
-    /// Reports the sockets that have become full or have drained. A drained socket waits for its
-    /// client's turn, because notifications would otherwise refill it and block the requests again.
-    fn report_fill_changes(&mut self, now: Now) {
-        if self.clients.fill_changes.is_empty() {
-            return;
-        }
-        for conn in mem::take(&mut self.clients.fill_changes) {
-            if let Some(client) = self.clients.table.get_mut(&conn)
-                && let is_full = client.is_full()
-                && (is_full || !client.is_scheduled)
-                && mem::replace(&mut client.was_full, is_full) != is_full
-            {
-                self.step(now, Input::ClientSocketFull { conn, is_full });
-            }
         }
     }
 
@@ -378,9 +350,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let polled = (self.client_events).poll_recv_many(cx, &mut inbox, drain_max);
         self.handle_events(&mut inbox, Self::handle_client_event);
         self.client_inbox = inbox;
-        for conn in mem::take(&mut self.clients.resumed) {
-            self.clients.schedule(conn);
-        }
+        self.clients.end_yields();
         polled == Poll::Ready(drain_max)
     }
 
@@ -392,158 +362,6 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.io_events += 1;
             handle(self, now, event);
         }
-    }
-
-    /// Serves clients with queued requests. Returns true if requests remain.
-    fn serve_clients(&mut self, mut now: Now, budget_ms: u64) -> bool {
-        let round_ends = now.mono.plus_ms(budget_ms);
-        let mut bytes = 0;
-        while bytes < CLIENT_BYTES_PER_ROUND && now.mono < round_ends {
-            let Some(conn) = self.clients.ready.take_next() else {
-                return false;
-            };
-            bytes += self.serve_client(&mut now, conn);
-        }
-        !self.clients.ready.is_empty()
-    }
-
-    /// Passes a client's requests to the state machine until the time slice ends, the state machine
-    /// pauses or closes the connection, or the queue is empty. Returns the bytes handled.
-    fn serve_client(&mut self, now: &mut Now, conn: ConnId) -> usize {
-        let share_ns = CLIENT_MS_PER_ROUND * NS_PER_MS / (self.clients.ready.len() as u64 + 1);
-        let slice_ns = share_ns.clamp(*TIME_SLICE_NS.start(), *TIME_SLICE_NS.end());
-        let slice_ends = Mono(now.mono.0 + slice_ns);
-        let mut bytes = 0;
-        while bytes < TIME_SLICE_BYTES && now.mono < slice_ends {
-            let Some(client) = self.clients.table.get_mut(&conn) else {
-                return bytes;
-            };
-            let input = if client.take_ping() {
-                bytes += PING_BYTES;
-                Input::ClientPing { conn }
-            } else if let Some((frame, received)) = client.next_frame() {
-                bytes += frame.len();
-                Input::ClientFrame {
-                    conn,
-                    frame,
-                    received,
-                }
-            } else {
-                break;
-            };
-            self.step(*now, input);
-            *now = self.shared.runtime.now();
-        }
-        if let Some(client) = self.clients.table.get_mut(&conn) {
-            client.is_scheduled = false;
-            if client.was_full != client.is_full() {
-                self.clients.fill_changes.insert(conn);
-                self.report_fill_changes(*now);
-            }
-            self.report_arrival(*now, conn);
-            self.clients.schedule(conn);
-            if self.end_client(*now, conn) {
-                *now = self.shared.runtime.now();
-            }
-        }
-        bytes
-    }
-
-    /// Resumes the deferred responses. Returns true if work remains.
-    fn grant_capacity(&mut self) -> bool {
-        if self.clients.awaiting_capacity.is_empty() {
-            return false;
-        }
-        let mut now = self.shared.runtime.now();
-        let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        let mut left = self.clients.awaiting_capacity.len();
-        let waiters = self.clients.awaiting_memory.waiters.len();
-        while left > 0 && now.mono < round_ends {
-            left -= 1;
-            let conn = self
-                .clients
-                .awaiting_capacity
-                .take_next()
-                .expect("just counted");
-            let Some(client) = self.clients.table.get(&conn) else {
-                continue;
-            };
-            match client.response_capacity(client.needed_bytes) {
-                Some(capacity) => now = self.resume_response(now, conn, capacity),
-                None => self
-                    .clients
-                    .awaiting_memory
-                    .push(conn, Need::Response(client.needed_bytes)),
-            }
-        }
-        left > 0 || self.clients.awaiting_memory.waiters.len() > waiters
-    }
-
-    /// Serves the waiting clients for which there is memory now. Returns true if the time ran out.
-    fn grant_memory(&mut self) -> bool {
-        if self.clients.awaiting_memory.waiters.is_empty() {
-            return false;
-        }
-        let mut now = self.shared.runtime.now();
-        let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        let mut waiters = mem::take(&mut self.clients.awaiting_memory.waiters);
-        waiters.retain(|waiter| {
-            let Some(client) = self.clients.table.get_mut(&waiter.conn) else {
-                return false;
-            };
-            match waiter.need {
-                Need::Frame(size) => !self.clients.awaiting_memory.grant_frame(client, size),
-                Need::Response(_) if now.mono >= round_ends => true,
-                Need::Response(bytes) => {
-                    let Some(capacity) = self.clients.awaiting_memory.grant_response(client, bytes)
-                    else {
-                        return true;
-                    };
-                    now = self.resume_response(now, waiter.conn, capacity);
-                    false
-                }
-            }
-        });
-        self.clients.awaiting_memory.waiters = waiters;
-        now.mono >= round_ends
-    }
-
-    /// Lets the state machine produce a deferred response, and returns the time afterwards.
-    fn resume_response(&mut self, now: Now, conn: ConnId, capacity: usize) -> Now {
-        self.clients
-            .table
-            .get_mut(&conn)
-            .expect("the client is waiting")
-            .needs_capacity = false;
-        self.step(now, Input::ClientScheduled { conn, capacity });
-        if let Some(client) = self.clients.table.get_mut(&conn) {
-            client.buffer.end_unused_overdraft();
-        }
-        self.end_client(now, conn);
-        self.shared.runtime.now()
-    }
-
-    /// Closes a connection whose read side has ended, once its earlier requests are handled, and
-    /// returns whether it did. The client may still be reading, so buffered responses are sent.
-    fn end_client(&mut self, now: Now, conn: ConnId) -> bool {
-        if !self.clients.table.get(&conn).is_some_and(Client::has_ended) {
-            return false;
-        }
-        let mut client = self.clients.table.remove(&conn).expect("checked above");
-        let mut rest = None;
-        match client.end.take().expect("reading has ended") {
-            ReadEnd::Wire(error) => rest = self.handle_frame_error(now, &mut client, error),
-            // `InvalidData` indicates a TLS error.
-            ReadEnd::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.limiter.rejected(now, client.addr, &error);
-            }
-            ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {}
-        }
-        drop(client.control);
-        self.lingering
-            .add(now.mono, client.buffer.into_outgoing(), rest);
-        self.step(now, Input::ClientClosed { conn });
-        true
     }
 
     fn run_query(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
@@ -584,8 +402,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.lingering.expire(now.mono);
         if self
             .clients
-            .awaiting_memory
-            .deadline()
+            .review_deadline()
             .is_some_and(|at| at <= now.mono)
         {
             self.review_memory(now);
@@ -604,61 +421,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.lingering.deadline(),
             self.link_priority.map(LinkPriority::end),
         );
-        let own = earlier(own, self.clients.awaiting_memory.deadline());
+        let own = earlier(own, self.clients.review_deadline());
         if let Some(at) = earlier(self.deadline, own) {
             self.timer.arm(at);
-        }
-    }
-
-    fn handle_client_event(&mut self, now: Now, event: ClientEvent<R::Write>) {
-        match event {
-            ClientEvent::Opened {
-                conn,
-                addr,
-                write,
-                control,
-                slot,
-            } => {
-                let account = self.clients.pool.account(conn, addr.ip());
-                let buffer = WriteBuffer::new(
-                    write,
-                    account.charge(Use::Responses),
-                    self.clients.limits.output_chunk_bytes,
-                    slot.map(|it| it as _),
-                );
-                let client =
-                    Client::new(control, buffer, addr, account, self.clients.limits.clone());
-                let previous = self.clients.table.insert(conn, client);
-                assert!(previous.is_none(), "{conn:?} was opened twice");
-                self.step(now, Input::ClientOpened { conn, addr });
-            }
-            ClientEvent::Frames {
-                conn,
-                frames,
-                received,
-                has_arrival,
-            } => self.client_frames(now, conn, frames, received, has_arrival),
-            ClientEvent::Active { conn } => {
-                if self.clients.table.contains_key(&conn) {
-                    self.step(now, Input::ClientActive { conn });
-                }
-            }
-            ClientEvent::NeedsMemory { conn, size } => {
-                self.clients.awaiting_memory.push(conn, Need::Frame(size))
-            }
-            ClientEvent::Gone { conn, end } => {
-                let Some(client) = self.clients.table.get_mut(&conn) else {
-                    return;
-                };
-                let may_be_command = matches!(end, ReadEnd::Wire(_)) && !client.sent_frame;
-                client.end = Some(end);
-                if may_be_command {
-                    // A four-letter command waits in the fair queue like a request.
-                    self.clients.ready.wait(conn, client.addr.ip(), 1);
-                } else {
-                    self.end_client(now, conn);
-                }
-            }
         }
     }
 
@@ -719,71 +484,6 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    /// Replies to a four-letter command, which the framing reports as an invalid length, and returns
-    /// the rest of a long response. Logs any other framing error.
-    fn handle_frame_error(
-        &mut self,
-        now: Now,
-        client: &mut Client<R::Write>,
-        error: FrameError,
-    ) -> Option<Box<dyn Report>> {
-        if let FrameError::Length { length } = error
-            && let Ok(word) = i32::try_from(length)
-            && let Some(server) = self.machine.server().filter(|_| !client.sent_frame)
-            && let Some((mut report, input)) =
-                (self.monitor).four_letter_command(word.to_be_bytes(), server, now)
-        {
-            let mut has_more = false;
-            client
-                .buffer
-                .stage(|out| has_more = report.write_chunk(server, now, out));
-            if let Some(input) = input {
-                self.step(now, input);
-            }
-            has_more.then_some(report)
-        } else if client.sent_frame && matches!(error, FrameError::Length { length: 1.. }) {
-            let offender = Offender::Address(client.addr);
-            self.limiter.exceeded(now, Limit::RequestSize, offender);
-            None
-        } else {
-            self.limiter.rejected(now, client.addr, &error);
-            None
-        }
-    }
-
-    fn client_frames(
-        &mut self,
-        now: Now,
-        conn: ConnId,
-        frames: Frames,
-        received: Mono,
-        has_arrival: bool,
-    ) {
-        let Some(client) = self.clients.table.get_mut(&conn) else {
-            return;
-        };
-        client.received(frames, received);
-        client.has_arrival |= has_arrival;
-        if !mem::replace(&mut client.sent_frame, true)
-            && let Some(subject) = R::subject(client.buffer.socket())
-        {
-            let subject = subject.to_string();
-            self.step(now, Input::ClientCertified { conn, subject });
-        }
-        self.clients.schedule(conn);
-        self.report_arrival(now, conn);
-    }
-
-    /// Reports that frames have arrived, unless the client's next turn may still handle one.
-    fn report_arrival(&mut self, now: Now, conn: ConnId) {
-        if let Some(client) = self.clients.table.get_mut(&conn)
-            && !client.is_scheduled
-            && mem::take(&mut client.has_arrival)
-        {
-            self.step(now, Input::ClientActive { conn });
-        }
-    }
-
     fn record_link_progress(&mut self) {
         if let Some(priority) = &mut self.link_priority {
             priority.progress_at = self.shared.runtime.now().mono;
@@ -813,6 +513,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn step(&mut self, now: Now, input: Input) {
+        self.step_machine(now, input);
+        self.settle(now);
+    }
+
+    /// Handles one input, and leaves it to the caller to settle the clients.
+    fn step_machine(&mut self, now: Now, input: Input) {
         if self.end.is_some() {
             return;
         }
@@ -821,6 +527,5 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let mut outbox = mem::take(&mut self.outbox);
         self.machine.step(now, input, &mut outbox);
         self.execute_all(now, outbox);
-        self.report_fill_changes(now);
     }
 }
