@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Mutation testing: injects one bug at a time into a copy of the code, and sweeps until it is found.
 #
-#   ci/mutants.sh                   run every mutant in ci/mutants
-#   ci/mutants.sh 04 12a            run the mutants whose names start with these prefixes
+#   ci/mutants.sh                   run the classic mutants: those that no regression scenario names
+#   ci/mutants.sh 04 13a            run the mutants whose names start with these prefixes
 #   ci/mutants.sh --regressions     check that each file in scenarios/regressions catches its mutant
 #                                   with the invariant that its header names
 #   ci/mutants.sh --check           only check that the patches apply, and the headers (takes seconds)
@@ -10,8 +10,7 @@
 #   --seeds COUNT     the number of seeds per mutant (default 300, or 20 with --regressions)
 #   --first SEED      the first seed (default 0)
 #   --scenario PATH   run these scenario files instead of generated ones
-#   --shard I/N       run every Nth of the selected mutants, starting with number I (from 0)
-#   --limit COUNT     run only the first COUNT mutants of the shard
+#   --limit COUNT     run only the first COUNT mutants
 #   --jobs COUNT      the number of parallel runs (default: one per core)
 #
 # A patch with a line "# search: NAME" is run against that test of core/src/replication instead.
@@ -24,7 +23,7 @@
 # incrementally.
 set -euo pipefail
 shopt -s nullglob
-# Every shard must list the patches in the same order.
+# --limit must select the same patches in every locale.
 export LC_ALL=C
 
 usage_error() {
@@ -44,7 +43,6 @@ seeds=''
 first=''
 jobs=''
 limit=''
-shard=0/1
 chosen=''
 prefixes=()
 while [ $# -gt 0 ]; do
@@ -55,7 +53,6 @@ while [ $# -gt 0 ]; do
     --first) first=$(option_value "0|$positive" "a seed" "$@"); shift ;;
     --jobs) jobs=$(option_value "$positive" "a positive number" "$@"); shift ;;
     --limit) limit=$(option_value "$positive" "a positive number" "$@"); shift ;;
-    --shard) shard=$(option_value "(0|$positive)/$positive" "a shard such as 0/4" "$@"); shift ;;
     --scenario)
         [ -e "${2-}" ] || usage_error "--scenario needs an existing file or directory, not '${2-}'"
         chosen=$(realpath "$2")
@@ -66,7 +63,6 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[ "${shard%/*}" -lt "${shard#*/}" ] || usage_error "there is no shard $shard, because shards count from 0"
 if [ $mode = regressions ]; then
     [ -z "$first$chosen" ] || usage_error "--regressions runs what CI runs, so omit --first and --scenario"
     seeds=${seeds:-20}
@@ -86,10 +82,15 @@ list_scenarios() { grep -lxF "# mutant: $1" scenarios/regressions/*.toml; }
 
 # Sets `mutants` to the names that the command line selects.
 select_mutants() {
-    local patch name prefix candidates=() position=0
+    local patch name prefix candidates=()
     for patch in ci/mutants/*.patch; do
         name=$(basename "$patch" .patch)
-        if [ $mode != regressions ] || list_scenarios "$name" >/dev/null; then candidates+=("$name"); fi
+        if list_scenarios "$name" >/dev/null; then
+            [ $mode != sweep ] || [ ${#prefixes[@]} -gt 0 ] || continue
+        else
+            [ $mode != regressions ] || continue
+        fi
+        candidates+=("$name")
     done
     [ ${#prefixes[@]} -gt 0 ] || prefixes=('')
     for prefix in "${prefixes[@]}"; do
@@ -101,8 +102,7 @@ select_mutants() {
     for name in "${candidates[@]}"; do
         for prefix in "${prefixes[@]}"; do
             [[ $name = "$prefix"* ]] || continue
-            [ $((position % ${shard#*/})) -ne "${shard%/*}" ] || mutants+=("$name")
-            position=$((position + 1))
+            mutants+=("$name")
             break
         done
         [ ${#mutants[@]} != "$limit" ] || break
@@ -239,7 +239,6 @@ run_mutant() {
 }
 
 select_mutants
-[ ${#mutants[@]} -gt 0 ] || { echo "shard $shard has no mutants"; exit 0; }
 command -v git >/dev/null || ci/steps/install-packages.sh git
 [ $mode = sweep ] || check_scenarios
 [ $mode != check ] || check_patches

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The weekly checks: crash tests of real servers, all mutants, fuzzing, and every other check that is in
+# The weekly checks: crash tests of real servers, mutants, fuzzing, and every other check that is in
 # neither ci/check.sh nor ci/nightly.sh. Every part runs, even if an earlier part failed.
 #
 #   ci/weekly.sh                 everything, which takes many hours
@@ -10,7 +10,6 @@
 #
 #   FIRST=700000 ci/weekly.sh        start at this seed (default: a different range each day)
 #   SCALE=10 ci/weekly.sh            run this percentage of the seeds, durations and mutants
-#   SHARD=0/4 ci/weekly.sh           run the first quarter of each part that --list calls sharded
 #   REPORTS=runs/mine ci/weekly.sh   write failures and reports here (default: runs/week-DATE)
 #
 # ci/SUBJECT/parts.sh and exec/ci/parts.sh define the parts, and .github/workflows/weekly.yml schedules them.
@@ -28,7 +27,6 @@ declare -A parts_of descriptions
 # Each day has its own range of 100,000 seeds.
 first=${FIRST:-$(($(date -u +%s) / 86400 % 100000 * 100000))}
 scale=${SCALE:-100}
-shard=${SHARD:-0/1}
 reports=${REPORTS:-runs/week-$(date -u +%F)}
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 noted_code=
@@ -148,7 +146,6 @@ for name; do
 done
 [[ $first =~ ^(0|[1-9][0-9]*)$ ]] || reject "FIRST is \`$first\`, but must be a seed, such as 700000"
 [[ $scale =~ ^[1-9][0-9]*$ ]] || reject "SCALE is \`$scale\`, but must be a percentage of at least 1"
-[[ $shard =~ ^[0-9]+/[0-9]+$ && ${shard%/*} -lt ${shard#*/} ]] || reject "SHARD is \`$shard\`, but must be I/N with I below N"
 
 echo "seeds from $first, reports in $reports"
 mkdir -p "$reports"

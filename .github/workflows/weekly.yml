@@ -18,11 +18,11 @@ defaults:
     shell: bash
 jobs:
   weekly:
-    name: ${{ matrix.parts }} ${{ matrix.shard }}
+    name: ${{ matrix.parts }}
     strategy:
       fail-fast: false
       matrix:
-        # ci/steps/repository.sh checks that each part is in exactly one job, or in its adjacent shards.
+        # ci/steps/repository.sh checks that each part is in exactly one job.
         include:
           # Simulator
           - parts: logless determinism
@@ -31,7 +31,6 @@ jobs:
           - parts: speed
           - parts: published porcupine page
           - parts: mutants
-            shard: 0/1
           - parts: score
           # Server
           - parts: fuzz
@@ -64,7 +63,6 @@ jobs:
       FIRST: ${{ inputs.first }}
       REPORTS: runs/week-${{ github.run_number }}
       SCALE: ${{ inputs.scale || 100 }}
-      SHARD: ${{ matrix.shard }}
     steps:
       # `speed`, `upgrade` and `procedures` build earlier commits.
       - uses: actions/checkout@v6

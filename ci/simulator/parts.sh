@@ -55,12 +55,12 @@ run_porcupine() { step porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1
 part page "Test the HTML reports of a failing run and of a sweep in a browser"
 run_page() { step page ci/simulator/page.sh; }
 
-part mutants "Check that sweeps find each bug in ci/mutants (sharded)"
+part mutants "Check that sweeps find each classic bug in ci/mutants"
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
 run_mutants() {
     local patches=(ci/mutants/*.patch)
     MUTANT_DIR=${MUTANT_DIR:-$target/builds/mutants} step mutants \
-        ci/mutants.sh --first "$first" --seeds 1000 --shard "$shard" --limit "$(scaled ${#patches[@]} 2)"
+        ci/mutants.sh --first "$first" --seeds 1000 --limit "$(scaled ${#patches[@]} 2)"
     publish mutants
 }
 

@@ -10,7 +10,7 @@ mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
 lychee --offline --include-fragments --no-progress ./*.md {ci,exec,exec/examples{,/clusters,/compose,/libraries,/stores},harness,scenarios}/README.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
-scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/weekly.yml | uniq | xargs -n 1 | sort)
+scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/weekly.yml | xargs -n 1 | sort)
 diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" || {
     echo "repository.sh: each part of ci/weekly.sh (<) must be in exactly one job of .github/workflows/weekly.yml (>)" >&2
     exit 1
