@@ -1,8 +1,8 @@
 //! The runtime abstraction: tasks, time, network and disk.
 //!
 //! `server` and `client` are generic over [`Runtime`] and use no executor, socket or file directly.
-//! There are two implementations: `runtime/tokio` for production, and the simulator's in `sim`.
-//! Both must pass the tests in `conformance`.
+//! There are two implementations: `runtime/tokio` for production, and `harness/world` for the
+//! simulator. Both must pass the tests in `conformance`.
 
 pub mod conformance;
 pub mod race;

@@ -1,4 +1,5 @@
-//! All limits of the core. Every queue, loop and buffer is bounded.
+//! The adjustable limits of the core, and shared constants. Every queue, loop and buffer is
+//! bounded, but other fixed limits are defined beside the code that enforces them.
 
 /// Limits on the memory and the work of a server. The simulator samples small values, so that its
 /// runs reach them.

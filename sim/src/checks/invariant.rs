@@ -1,8 +1,9 @@
 //! The list of invariants. Many are named after the property in Zab's TLA+ specification.
 
-/// Where an invariant applies.
+/// Where an invariant applies. In any scope, its check can name further exemptions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
+    /// Even outside the fault model.
     Always,
     /// Until a disk is rolled back or cloned.
     FaultModel,

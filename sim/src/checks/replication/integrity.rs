@@ -1,5 +1,8 @@
 //! `Integrity`: every delivered transaction has the same content as a leader's proposal at that
 //! zxid.
+//!
+//! Its scope is `Always`, because `CompleteLog` applies even outside the fault model. The
+//! comparison of events does not, and so adds the exemptions of `FaultModel` itself.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -15,8 +18,8 @@ use std::collections::BTreeSet;
 struct Integrity {
     /// The content that was proposed first at each zxid.
     proposed: ZxidMap<u32>,
-    /// Other contents proposed at the same zxid later; that is a violation of `PrimaryOrder`, not
-    /// of this invariant.
+    /// Other contents proposed at the same zxid later; that is a violation of `LocalPrimaryOrder`,
+    /// not of this invariant.
     again: BTreeSet<(Zxid, u32)>,
 }
 
