@@ -1,8 +1,8 @@
-//! The table "What clients observe" of `docs/GUARANTEES.md`.
+//! The section "What clients observe" of `docs/GUARANTEES.md`.
 //!
 //! The inputs are the scenario, the causes, what the clients recorded, and the times of commits. No
 //! condition depends on a server's role or other state, so a server cannot excuse itself by being
-//! confused. `ConnectedAfterExpiry` applies to every run, and the other rows to episodes.
+//! confused. `ConnectedAfterExpiry` applies to every run, and the others to episodes.
 
 mod client_released;
 mod client_view;
