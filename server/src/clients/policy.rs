@@ -118,6 +118,9 @@ pub(crate) struct Thresholds {
 impl Thresholds {
     pub(crate) fn new(pool: &MemoryPool, config: &HostConfig) -> Thresholds {
         let size = pool.size();
+        // A partly used chunk is charged in full, which must not fill a small pool. Every budget of a
+        // real server gets the largest chunks.
+        let chunk_bytes = (size / 128).next_power_of_two();
         let (buffer_bytes_min, buffer_bytes_max) = config.read_buffer_bytes;
         let full_bytes = immediate_response_bytes(config.client_backlog_bytes_max);
         let unread_bytes_max = unread_bytes(config.client_backlog_bytes_max);
@@ -131,10 +134,10 @@ impl Thresholds {
             estimate_bytes_max: size / 4,
             lapsed_bytes_max: size / 6,
             short_part_bytes: 4 * buffer_bytes_min,
-            spill_chunk_bytes: 16 << 10,
+            spill_chunk_bytes: chunk_bytes.min(16 << 10),
             first_spill_bytes: pool.ample_bytes(),
             short_spill_margin_bytes: size / 2,
-            output_chunk_bytes: 256 << 10,
+            output_chunk_bytes: chunk_bytes.min(256 << 10),
             full_bytes,
             unread_bytes_max,
             backlog_bytes_max: config.client_backlog_bytes_max,

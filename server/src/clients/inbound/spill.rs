@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_spill_leaves_first_bytes_to_its_own_address_and_room_to_others() {
-        assert_eq!(fill(&MemoryPool::new(2 * MIB), [1, 1, 2]), [1152, 64, 64]);
+        assert_eq!(fill(&MemoryPool::new(2 * MIB), [1, 1, 2]), [1152, 64, 96]);
     }
 
     #[test]

@@ -14,6 +14,20 @@ fn room(bytes: usize, first_bytes: usize) -> Room {
 }
 
 #[test]
+fn chunks_are_a_small_part_of_any_pool() {
+    for (pool_bytes, spill_bytes, output_bytes) in [
+        (64 * KIB, 512, 512),
+        (3 * MIB, 16 * KIB, 32 * KIB),
+        (32 * MIB, 16 * KIB, 256 * KIB),
+        (1024 * MIB, 16 * KIB, 256 * KIB),
+    ] {
+        let limits = Thresholds::of(&MemoryPool::new(pool_bytes));
+        assert_eq!(limits.spill_chunk_bytes, spill_bytes);
+        assert_eq!(limits.output_chunk_bytes, output_bytes);
+    }
+}
+
+#[test]
 fn read_ahead_needs_ample_room_or_a_reservation() {
     for (is_reserved, has_room, expected) in [
         (false, true, 128 * KIB),
