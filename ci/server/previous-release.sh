@@ -17,8 +17,8 @@ if [ -z "${PREVIOUS:-}" ] && [ "$(git rev-parse --is-shallow-repository)" = true
     exit 2
 fi
 release=${PREVIOUS:-$(git describe --tags --abbrev=0 --match 'v*' HEAD^ 2>/dev/null || true)}
-revision=${release:-$(git log -1 --format=%H -G'^ {8}oldest: [0-9]|const FORMAT: u32' -- \
-    server/src/hello.rs core/src/replication/log/epochs.rs)}
+revision=${release:-$(git log -1 --format=%H --find-renames -G'^ {8}oldest: [0-9]|const FORMAT: u32' -- \
+    'server/src/*hello.rs' core/src/replication/log/epochs.rs)}
 commit=$(git rev-parse --verify --short=12 "$revision^{commit}")
 if [ "${1:-}" = --commit ]; then
     echo "$commit"
