@@ -36,7 +36,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
                 continue;
             }
         };
-        let client = shared.create_client(conn, addr, write, slot.clone());
+        let client = shared.create_client(conn, addr, write, Some(slot.clone()));
         let inbound = client.share_inbound();
         if shared
             .events

@@ -13,6 +13,10 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 
+/// The most connections without a slot in each of their stages: waiting for the command, waiting for the
+/// driver, and lingering.
+pub(crate) const OVERFLOW_MAX: usize = 16;
+
 struct Closed<W> {
     outgoing: Outgoing<W>,
     /// The output that follows the buffered bytes.
@@ -51,6 +55,9 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
     /// Takes over a connection, or drops it if it has no output left.
     pub(crate) fn add(&mut self, now: Mono, outgoing: Outgoing<W>, rest: Option<Box<dyn Report>>) {
         if outgoing.backlog() > 0 || rest.is_some() {
+            if outgoing.is_overflow() {
+                self.limit_overflow();
+            }
             self.sockets.push_back(Closed {
                 outgoing,
                 rest,
@@ -58,6 +65,17 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
                 has_progressed: false,
                 served: self.chunks,
             });
+        }
+    }
+
+    /// Makes room for a connection without a slot. The oldest yields, so that clients that do not read can
+    /// neither use up the file descriptors nor keep monitoring out.
+    fn limit_overflow(&mut self) {
+        let mut newest_first = (0..self.sockets.len())
+            .rev()
+            .filter(|at| self.sockets[*at].outgoing.is_overflow());
+        if let Some(oldest) = newest_first.nth(OVERFLOW_MAX - 1) {
+            self.sockets.remove(oldest);
         }
     }
 
@@ -114,5 +132,33 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
         let outgoing = &mut closed.outgoing;
         (closed.rest).take_if(|rest| !outgoing.append(|out| rest.write_chunk(server, now, out)));
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outbound::{Slot, WriteBuffer};
+    use gamekeeper_core::base::ConnId;
+    use gamekeeper_core::base::memory::{MemoryPool, Use};
+    use std::sync::Arc;
+
+    #[test]
+    fn only_the_newest_clients_without_a_slot_linger() {
+        let pool = MemoryPool::new(32 << 20);
+        let account = pool.account(ConnId(1), [10, 0, 0, 1].into());
+        let mut lingering = Lingering::new(0);
+        let mut add = |at, charge, slot: Option<Slot>| {
+            let mut buffer = WriteBuffer::new(tokio::io::sink(), charge, 1 << 10, slot);
+            buffer.stage(|out| out.push(0));
+            lingering.add(Mono(at), buffer.into_outgoing(), None);
+        };
+        add(0, pool.charge(Use::Replication), None);
+        add(1, account.charge(Use::Responses), Some(Arc::new(())));
+        for at in 2..100 {
+            add(at, account.charge(Use::Responses), None);
+        }
+        let kept = Vec::from_iter(lingering.sockets.iter().map(|it| it.until.0));
+        assert_eq!(kept, Vec::from_iter((0..2).chain(84..100)));
     }
 }

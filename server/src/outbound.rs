@@ -34,7 +34,7 @@ pub(crate) struct Outgoing<W> {
     is_flushed: bool,
     charge: Charge,
     /// The connection slot, if the other side is a client.
-    _slot: Option<Slot>,
+    slot: Option<Slot>,
 }
 
 impl<W: AsyncWrite + Unpin> Outgoing<W> {
@@ -58,6 +58,11 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     /// The account of the client, if the other side is one.
     pub(crate) fn account(&self) -> Option<Account> {
         self.charge.account()
+    }
+
+    /// True for a client that is served beyond the connection limits.
+    pub(crate) fn is_overflow(&self) -> bool {
+        self.slot.is_none() && self.account().is_some()
     }
 
     fn seal_staged(&mut self) {
@@ -167,7 +172,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
                 seal_bytes: chunk_bytes,
                 is_flushed: true,
                 charge,
-                _slot: slot,
+                slot,
             },
             is_listed: false,
             is_gated: false,

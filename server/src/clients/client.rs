@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// Whether the state machine accepts the client's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,6 +71,8 @@ pub(crate) struct Client<W> {
     pub(crate) addr: SocketAddr,
     pub(super) account: Account,
     limits: Arc<Thresholds>,
+    /// Counts a command without a connection slot until the driver has responded to it.
+    pub(super) overflow_permit: Option<OwnedSemaphorePermit>,
     inbound: Arc<Mutex<Inbound>>,
     pub(crate) buffer: WriteBuffer<W>,
     last_write: LastWrite,
@@ -97,7 +100,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         conn: ConnId,
         addr: SocketAddr,
         write: W,
-        slot: Slot,
+        slot: Option<Slot>,
         pool: &MemoryPool,
         limits: Arc<Thresholds>,
     ) -> Client<W> {
@@ -107,9 +110,10 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             conn,
             addr,
             inbound: Arc::new(Mutex::new(Inbound::new(account.clone(), limits.clone()))),
-            buffer: WriteBuffer::new(write, charge, limits.output_chunk_bytes, Some(slot)),
+            buffer: WriteBuffer::new(write, charge, limits.output_chunk_bytes, slot),
             account,
             limits,
+            overflow_permit: None,
             last_write: LastWrite::Accepted,
             output_pace: OutputPace::default(),
             read_bytes: 0,
@@ -215,7 +219,9 @@ impl<W: AsyncWrite + Unpin> Client<W> {
     fn is_full(&self) -> bool {
         let backlog = self.buffer.backlog();
         backlog > 0
-            && (self.is_refused() || self.buffer.is_gated() || !self.has_capacity())
+            && (self.last_write != LastWrite::Accepted
+                || self.buffer.is_gated()
+                || !self.has_capacity())
             && backlog > self.account.limit_output(self.limits.full_bytes)
     }
 
@@ -351,14 +357,7 @@ mod tests {
         others.set(2 * pool.size());
         let addr = SocketAddr::from(([10, 0, 0, 1], 1));
         let limits = Thresholds::of(&pool).into();
-        let mut client = Client::new(
-            ConnId(1),
-            addr,
-            tokio::io::sink(),
-            Arc::new(()),
-            &pool,
-            limits,
-        );
+        let mut client = Client::new(ConnId(1), addr, tokio::io::sink(), None, &pool, limits);
         let capacity = client
             .response_capacity(900_000)
             .expect("the address holds nothing");

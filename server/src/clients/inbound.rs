@@ -52,7 +52,7 @@ enum News {
 /// A reader that waits for the socket or for the driver.
 struct Parked {
     waker: Waker,
-    /// The mode in which it waits, or `None` if its buffer has been replaced since.
+    /// The mode in which it waits, or `None` if its buffer has been resized since.
     mode: Option<Mode>,
 }
 
@@ -128,6 +128,7 @@ impl Inbound {
     /// read. Spilled bytes are older than those in the socket, so this first turns them into frames.
     pub(super) fn space(&mut self, clock: &impl Fn() -> Mono) -> Option<&mut Vec<u8>> {
         loop {
+            self.buffer.reallocate();
             let has_room = self.account.has_ample_room(Use::ReadAhead);
             self.read_ahead_bytes =
                 policy::read_ahead_limit(self.buffer.is_reserved(), has_room, &self.limits);
@@ -224,7 +225,7 @@ impl Inbound {
     }
 }
 
-/// The driver's side. Every change takes effect immediately.
+/// The driver's side. Every change is charged immediately.
 impl Inbound {
     /// True until the driver has received the reader's event.
     pub(super) fn is_announced(&self) -> bool {
@@ -335,7 +336,7 @@ impl Inbound {
         }
     }
 
-    /// The limit on read-ahead depends on the buffer, so the reader must look again.
+    /// The reader must reallocate the buffer, and its limit on read-ahead may have changed.
     fn record_new_buffer(&mut self) {
         if let Some(reader) = &mut self.reader {
             reader.mode = None;

@@ -5,6 +5,7 @@
 //! closed. A new connection evicts the oldest one, so idle connections cannot keep monitoring out.
 
 use super::shared::{ClientEvent, Shared};
+use crate::lingering::OVERFLOW_MAX;
 use crate::wire::{FrameError, ReadEnd};
 use gamekeeper_core::base::ConnId;
 use gamekeeper_runtime::{Either, Runtime, race};
@@ -15,12 +16,8 @@ use std::sync::Arc;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The commands whose response fits into a socket's buffer, so that their connection ends promptly.
+/// The commands whose response does not grow with the tree or the number of clients.
 const COMMANDS: [&[u8; 4]; 5] = [b"conf", b"isro", b"mntr", b"ruok", b"srvr"];
-
-/// Maximum number of connections that wait for their command, and of commands that wait for the
-/// driver.
-const CONNECTIONS_MAX: usize = 16;
 
 /// Timeout for the command, ms.
 const COMMAND_MS_MAX: u64 = 1_000;
@@ -35,7 +32,7 @@ impl Overflow {
     pub(crate) fn new() -> Overflow {
         Overflow {
             waiting: VecDeque::new(),
-            commands: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            commands: Arc::new(Semaphore::new(OVERFLOW_MAX)),
         }
     }
 
@@ -48,7 +45,7 @@ impl Overflow {
         write: R::Write,
     ) {
         self.waiting.retain(|waiting| !waiting.is_closed());
-        if self.waiting.len() == CONNECTIONS_MAX {
+        if self.waiting.len() == OVERFLOW_MAX {
             self.waiting.pop_front();
         }
         let (waiting, evicted) = oneshot::channel();
@@ -74,7 +71,8 @@ impl Overflow {
             let Ok(in_flight) = commands.try_acquire_owned() else {
                 return;
             };
-            let client = shared.create_client(conn, addr, write, Arc::new(in_flight));
+            let mut client = shared.create_client(conn, addr, write, None);
+            client.overflow_permit = Some(in_flight);
             let length = i32::from_be_bytes(word).into();
             client
                 .inbound()

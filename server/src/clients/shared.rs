@@ -31,12 +31,13 @@ pub(crate) struct Shared<R: Runtime> {
 }
 
 impl<R: Runtime> Shared<R> {
+    /// `slot` is `None` for a monitoring command that is served beyond the connection limit.
     pub(crate) fn create_client(
         &self,
         conn: ConnId,
         addr: SocketAddr,
         write: R::Write,
-        slot: Slot,
+        slot: Option<Slot>,
     ) -> Box<Client<R::Write>> {
         let limits = self.limits.clone();
         Box::new(Client::new(conn, addr, write, slot, &self.memory, limits))

@@ -22,8 +22,8 @@ const GROUPS_ADDED_MAX: usize = 4096;
 /// the slots that the host already has.
 const FREE_PER_TAKEN: usize = 16;
 
-/// The file descriptors that clients cannot use. Unauthenticated connections can occupy 800 of them:
-/// 512 on the quorum port, 128 on each HTTP port, and 32 with monitoring commands. The others
+/// The file descriptors that clients cannot use. Unauthenticated connections can occupy 816 of them:
+/// 512 on the quorum port, 128 on each HTTP port, and 48 with monitoring commands. The others
 /// remain for the log, snapshots and peers.
 const FILES_RESERVED: usize = 1024;
 

@@ -10,7 +10,7 @@ use crate::wire::{ClientFraming, FrameError, peek_op};
 use bytes::Bytes;
 use gamekeeper_core::base::invariant::{Inconsistency, require};
 use gamekeeper_core::base::memory::{Account, Charge, Use};
-use std::mem::replace;
+use std::mem::{replace, take};
 use std::sync::Arc;
 
 /// Complete frames, with their headers.
@@ -34,6 +34,8 @@ pub(crate) struct ReadBuffer {
     limits: Arc<Thresholds>,
     /// The beginning of the next frame. A read never exceeds the capacity.
     bytes: Vec<u8>,
+    /// The capacity that is charged. [`ReadBuffer::reallocate`] gives it to `bytes`.
+    capacity: usize,
     /// For [`Use::Requests`] if the frame is reserved, and otherwise for [`Use::ReadAhead`].
     charge: Charge,
     next: NextFrame,
@@ -48,6 +50,7 @@ impl ReadBuffer {
     pub(super) fn new(account: Account, limits: Arc<Thresholds>) -> ReadBuffer {
         ReadBuffer {
             bytes: Vec::with_capacity(limits.buffer_bytes_min),
+            capacity: limits.buffer_bytes_min,
             charge: account.charge(Use::ReadAhead),
             next: NextFrame::Unreserved,
             frame_bytes: Ok(0),
@@ -80,7 +83,7 @@ impl ReadBuffer {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes.len() == self.bytes.capacity()
+        self.bytes.len() == self.capacity
     }
 
     pub(super) fn partial_bytes(&self) -> usize {
@@ -113,7 +116,7 @@ impl ReadBuffer {
         let bytes = Bytes::copy_from_slice(&self.bytes[..found.whole]);
         self.bytes.drain(..found.whole);
         if grows {
-            self.resize(self.limits.buffer_bytes_max.min(2 * self.bytes.capacity()));
+            self.resize(self.limits.buffer_bytes_max.min(2 * self.capacity));
         }
         (found.whole > 0).then_some(Frames {
             bytes,
@@ -123,10 +126,8 @@ impl ReadBuffer {
 
     fn take_reserved(&mut self) -> Frames {
         self.next = NextFrame::Unreserved;
-        let bytes = replace(
-            &mut self.bytes,
-            Vec::with_capacity(self.limits.buffer_bytes_min),
-        );
+        self.capacity = self.limits.buffer_bytes_min;
+        let bytes = take(&mut self.bytes);
         let charge = replace(&mut self.charge, self.account.charge(Use::ReadAhead));
         Frames {
             bytes: bytes.into(),
@@ -140,7 +141,7 @@ impl ReadBuffer {
     }
 
     fn may_grow(&self) -> bool {
-        self.bytes.capacity() < self.limits.buffer_bytes_max
+        self.capacity < self.limits.buffer_bytes_max
             && self.is_next_short()
             && policy::may_grow(
                 self.account.has_ample_room(Use::ReadAhead),
@@ -169,7 +170,7 @@ impl ReadBuffer {
         self.next = NextFrame::Reserved(size);
         self.charge = self.account.charge(Use::Requests);
         self.charge.set(size.reserved_bytes);
-        self.reallocate(size.bytes);
+        self.capacity = size.bytes;
     }
 
     /// Gives up the reservation, if any, for an ordinary buffer of this size.
@@ -180,12 +181,16 @@ impl ReadBuffer {
         self.charge = self.account.charge(Use::ReadAhead);
         self.charge
             .set(copies * bytes.saturating_sub(self.limits.buffer_bytes_min));
-        self.reallocate(bytes);
+        self.capacity = bytes;
     }
 
-    fn reallocate(&mut self, bytes: usize) {
-        let content = replace(&mut self.bytes, Vec::with_capacity(bytes));
-        self.bytes.extend_from_slice(&content);
+    /// Applies a new capacity. The reader does this, because the driver resizes many buffers in one round,
+    /// and copying them all would stall it.
+    pub(super) fn reallocate(&mut self) {
+        if self.bytes.capacity() != self.capacity {
+            let content = replace(&mut self.bytes, Vec::with_capacity(self.capacity));
+            self.bytes.extend_from_slice(&content);
+        }
     }
 
     /// Frees the unfilled part. A little space remains, so that the frame asks for memory again only if
@@ -199,7 +204,7 @@ impl ReadBuffer {
                 &self.limits,
             )
         };
-        if bytes < self.bytes.capacity() && (!self.is_reserved() || may_lapse()) {
+        if bytes < self.capacity && (!self.is_reserved() || may_lapse()) {
             self.resize(bytes);
         }
     }
@@ -218,7 +223,7 @@ impl ReadBuffer {
     }
 
     pub(super) fn clear(&mut self) {
-        self.bytes.clear();
+        self.bytes = Vec::new();
         self.resize(0);
     }
 
@@ -226,7 +231,7 @@ impl ReadBuffer {
         if let NextFrame::Reserved(size) = self.next {
             require(
                 "a reserved buffer fits its frame exactly",
-                self.bytes.capacity() == size.bytes,
+                self.capacity == size.bytes,
             )?;
             return self
                 .charge
@@ -236,10 +241,7 @@ impl ReadBuffer {
             "only a full buffer waits for memory",
             self.awaited().is_none() || self.is_full(),
         )?;
-        let grown_bytes = self
-            .bytes
-            .capacity()
-            .saturating_sub(self.limits.buffer_bytes_min);
+        let grown_bytes = self.capacity.saturating_sub(self.limits.buffer_bytes_min);
         let check = |copies| {
             self.charge
                 .check("a grown buffer is charged", copies * grown_bytes)
