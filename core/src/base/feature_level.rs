@@ -14,7 +14,7 @@ const SNAPSHOT_BEGIN: &[u8] = b"\x01GKSB";
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// The level at which every ensemble starts.
+    /// The level that every release supports.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// Snapshots omit the fields of a node's stat that have their initial values.
     pub const COMPACT_STATS: FeatureLevel = FeatureLevel(2);

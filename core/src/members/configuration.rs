@@ -65,7 +65,7 @@ pub struct Configuration {
     pub deployment: Option<ProcessId>,
     /// The ensembles that `gamekeeper recover` replaced with this one, oldest first.
     pub retired: Vec<EnsembleId>,
-    /// The feature level. Only the operator raises it, and it never decreases.
+    /// The feature level. Bootstrap chooses it, only the operator raises it, and it never decreases.
     pub level: FeatureLevel,
     /// The members. In a joint configuration these are the incoming members.
     pub members: MemberEntries,

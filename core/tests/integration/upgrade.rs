@@ -36,9 +36,20 @@ fn restart_as(c: &mut Cluster, level_max: FeatureLevel) {
 }
 
 #[test]
-fn rollback_works_until_the_feature_level_is_raised_then_halts_with_files_intact() {
+fn a_new_server_writes_snapshots_of_the_latest_level() {
     let mut c = Cluster::configured(1, |config| config.snapshot_txns = 20);
     c.run(1_000);
+    assert_eq!(write_snapshot(&mut c), FeatureLevel::LATEST);
+}
+
+#[test]
+fn rollback_works_until_the_feature_level_is_raised_then_halts_with_files_intact() {
+    let mut c = Cluster::configured(1, |config| {
+        config.snapshot_txns = 20;
+        config.zab.level_max = FeatureLevel::FIRST;
+    });
+    c.run(1_000);
+    restart_as(&mut c, FeatureLevel::LATEST);
     assert_eq!(write_snapshot(&mut c), FeatureLevel::FIRST);
     restart_as(&mut c, FeatureLevel::FIRST);
     restart_as(&mut c, FeatureLevel::LATEST);

@@ -129,7 +129,7 @@ invariants! {
 
     // Operations.
     ReadableByRelease(Always, "no server receives or stores data that its release cannot read, or that would prevent a rollback before the operator has confirmed the upgrade", "a format that does not depend on the feature level, or a learner whose release is not checked"),
-    FeatureLevel(Always, "the feature level rises only once every member has been upgraded, and never falls", "a member that the leader does not check, or a configuration that does not inherit the level"),
+    FeatureLevel(Always, "the feature level starts as high as the initial members allow, rises only once every member has been upgraded, and never falls", "a member that bootstrap or the leader does not check, or a configuration that does not inherit the level"),
     ReconfigReason(FaultModel, "the state justifies the reply to a reconfig, and a rejected reconfig changes nothing", "a request that is validated against outdated state, or again after its first effect"),
     ReconfigReply(Always, "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
     SerialReconfig(Always, "no reconfig request takes effect while the configuration is joint", "a check for a reconfiguration in progress that ignores uncommitted entries"),

@@ -81,8 +81,10 @@ impl ClusterModel {
             .apply(seen, server, &self.health.availability, is_other);
         self.exemptions.grant_any(exemption);
         match seen.fact {
-            Fact::Output(_, Output::Event(Event::Configuration(last))) => {
-                self.deployment.releases.has_risen |= last.level > FeatureLevel::FIRST
+            Fact::Output(_, Output::Event(Event::Configuration(last)))
+                if !self.ensembles.is_other(last.ensemble) =>
+            {
+                self.deployment.releases.is_above_first_level |= last.level > FeatureLevel::FIRST
             }
             Fact::Event(Event::RewriteFile { members, .. }) => {
                 self.deployment.rewrite_file(by.server, members)

@@ -10,7 +10,9 @@ use super::source::EventSource;
 use super::zxid_map::ZxidMap;
 use crate::setup::exemption::{Exemption, ExemptionSet, Exemptions};
 use gamekeeper_core::base::event::{DiskCondition, Role};
-use gamekeeper_core::base::{EnsembleId, Epoch, Event, Incarnation, ServerId};
+use gamekeeper_core::base::{
+    EnsembleId, Epoch, Event, FeatureLevel, Incarnation, Output, ServerId,
+};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -25,6 +27,9 @@ pub struct Ensembles {
     /// Servers that may bootstrap an ensemble of their own.
     pub may_bootstrap: BTreeMap<ServerId, ExemptionSet>,
     pub memberships: BTreeMap<EnsembleId, MembershipHistory>,
+    /// The feature level of each ensemble's first configuration. A recovered ensemble is not new, so
+    /// it has the value of the one that it replaces.
+    initial_levels: BTreeMap<EnsembleId, FeatureLevel>,
     pub is_rolled_back: bool,
 }
 
@@ -104,8 +109,23 @@ impl Ensembles {
     /// True if the server's directory belongs to an ensemble that clients do not use.
     #[inline]
     pub fn is_in_other_ensemble(&self, server: ServerId) -> bool {
-        self.id_of(server)
-            .is_some_and(|id| self.lineage.last().is_some_and(|main| id != *main))
+        self.id_of(server).is_some_and(|id| self.is_other(id))
+    }
+
+    /// True if clients use another ensemble than this one.
+    #[inline]
+    pub fn is_other(&self, id: EnsembleId) -> bool {
+        self.lineage.last().is_some_and(|main| id != *main)
+    }
+
+    /// The feature level at which an ensemble started. Without an id, this is the highest such
+    /// level, because an empty server may be joining any ensemble.
+    pub fn initial_level(&self, id: Option<EnsembleId>) -> FeatureLevel {
+        let level = match id {
+            Some(id) => self.initial_levels.get(&id),
+            None => self.initial_levels.values().max(),
+        };
+        level.copied().unwrap_or_default()
     }
 
     /// How many configuration entries servers have created.
@@ -150,6 +170,13 @@ impl Ensembles {
                     self.reopen(seen.server(), *ensemble, exemptions);
                 }
                 self.attribute(seen.by(), event);
+            }
+            Fact::Output(_, Output::Event(Event::Configuration(logged))) => {
+                let level = match logged.retired.first() {
+                    Some(replaced) => self.initial_level(Some(*replaced)),
+                    None => logged.level,
+                };
+                self.initial_levels.entry(logged.ensemble).or_insert(level);
             }
             Fact::Adopted(id, event) => self.apply_to(id, seen.by(), event),
             Fact::Transmitted(_) if !self.is_rolled_back => {

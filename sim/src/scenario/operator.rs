@@ -20,8 +20,9 @@ pub struct Operator {
     pub files_writable: bool,
     /// Each server's file has `0.0.0.0` in the server's own line.
     pub wildcard: bool,
-    /// Every machine starts with the previous release, which supports only the first feature level.
-    pub previous_release: bool,
+    /// The servers that start with the previous release, which supports only the first feature
+    /// level. An upgrade needs an initial member among them, so that the ensemble starts at that level.
+    pub previous_release: Vec<u16>,
     /// After the final reads a majority is lost permanently, and the operator runs
     /// `gamekeeper recover`.
     pub recover: bool,
@@ -138,7 +139,7 @@ pub enum Action {
     /// Installs the current release on this many members, in a rolling restart.
     Upgrade { count: u16 },
     /// Installs the previous release on this many members, in a rolling restart. It is skipped once
-    /// the operator has tried to raise the feature level.
+    /// the operator has tried to raise the feature level, or if the ensemble started at a higher one.
     Rollback { count: u16 },
     /// Asks the leader to raise the feature level, whether or not the upgrade is complete. Then
     /// upgrades the remaining machines, and asks again.

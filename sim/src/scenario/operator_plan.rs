@@ -33,7 +33,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
         standalone_enabled: rng.chance(if reconfig_enabled { 200 } else { 700 }),
         files_writable: rng.chance(500),
         wildcard: rng.chance(200),
-        previous_release: false,
+        previous_release: Vec::new(),
         recover: false,
         divergence: Divergence::None,
         full_disk_ms: 0,
@@ -118,7 +118,16 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let upgrades = &mut fork(scenario.seed, "upgrades");
     if upgrades.chance(UPGRADE_PERMILLE) {
         if !is_set("operator.previous_release") {
-            operator.previous_release = upgrades.chance(600);
+            if upgrades.chance(600) {
+                operator.previous_release = (1..=cluster.servers()).collect();
+            } else {
+                // One member makes the ensemble start at the first level, and is upgraded quickly.
+                let member =
+                    fork(scenario.seed, "old member").range(1, cluster.members().max(1).into());
+                operator.previous_release = vec![member as u16];
+                let action = Action::Upgrade { count: 1 };
+                operator.plan.insert(0, PlannedAction { at_ms: 0, action });
+            }
         }
         operator.plan.extend(generate_upgrade(upgrades, faults_ms));
         operator.plan.sort_by_key(|planned| planned.at_ms);

@@ -89,9 +89,8 @@ impl Deployment {
                 .map(ServerId)
                 .collect(),
         };
-        let machines = (1..=cluster.servers()).map(ServerId);
         Deployment {
-            releases: Releases::new(machines.filter(|_| settings.previous_release)),
+            releases: Releases::new(settings.previous_release.iter().copied().map(ServerId)),
             ..Deployment::named("zk", cluster.servers(), desired, settings)
         }
     }

@@ -9,10 +9,12 @@ pub struct Releases {
     /// The machines that run the previous release from their next start.
     previous: BTreeSet<ServerId>,
     pub never_upgraded: BTreeSet<ServerId>,
+    /// The machines that have had the previous release at any time.
+    pub ever_previous: BTreeSet<ServerId>,
     /// The operator has begun to raise the level.
     pub is_confirmed: bool,
-    /// A server has logged a higher level, which may or may not be committed.
-    pub has_risen: bool,
+    /// The clients' ensemble has logged a level above the first, which may or may not be committed.
+    pub is_above_first_level: bool,
 }
 
 impl Releases {
@@ -21,6 +23,7 @@ impl Releases {
         let previous: BTreeSet<ServerId> = previous.collect();
         Releases {
             never_upgraded: previous.clone(),
+            ever_previous: previous.clone(),
             previous,
             ..Releases::default()
         }
@@ -40,13 +43,14 @@ impl Releases {
             self.never_upgraded.remove(&server);
         } else {
             self.previous.insert(server);
+            self.ever_previous.insert(server);
         }
     }
 
     /// True if the server has the previous release although a higher feature level has been logged.
     /// Such a server may be unable to start or to follow the leader.
     pub fn is_too_old(&self, server: ServerId) -> bool {
-        self.has_risen && self.previous.contains(&server)
+        self.is_above_first_level && self.previous.contains(&server)
     }
 }
 

@@ -11,9 +11,11 @@ use super::local_state::LocalState;
 use super::reconfiguration::refresh_addresses;
 use super::status::{Checksums, Origin, PeerState, Position, Status};
 use crate::base::event::Payload;
-use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Probe, Problem, ReplicaId, ServerId, Zxid};
+use crate::base::{
+    EnsembleId, Epoch, Event, FeatureLevel, Mono, Now, Probe, Problem, ReplicaId, ServerId, Zxid,
+};
 use crate::committed_log::Entry;
-use crate::members::{Configuration, MemberEntry, Roles};
+use crate::members::{Configuration, MemberEntries, MemberEntry, Roles};
 use std::collections::BTreeSet;
 
 /// An initial voter. The [`most_recent`] one writes the first configuration, so its data replaces
@@ -302,6 +304,16 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     }
 }
 
+/// The highest feature level that all initial members are known to support. Bootstrap does not wait
+/// for observers, and one that is absent may have any release.
+fn initial_level(local: &LocalState, members: &MemberEntries) -> FeatureLevel {
+    let others = members.keys().filter(|server| **server != local.me());
+    others
+        .map(|server| local.links.peer(*server))
+        .map(|peer| peer.map_or(FeatureLevel::FIRST, |peer| peer.level_max))
+        .fold(local.config.level_max, FeatureLevel::min)
+}
+
 /// Logs the first configuration if bootstrap is possible and this server is the designated writer:
 /// the voter with the most recent imported data, or with the highest id among equals.
 pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
@@ -336,6 +348,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         Some(_) | None => Zxid::new(Epoch(highest.epoch().0.saturating_add(1)), 1),
     };
     let mut first = Configuration::first(zxid, local.config.new_ensemble, members.collect());
+    first.level = initial_level(local, &first.members);
     refresh_addresses(&mut first, false, local, &voters);
     let entry = Entry::of_configuration(first, now.wall_ms);
     let payload = Payload::Shared(entry.payload.clone());

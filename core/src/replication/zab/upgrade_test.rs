@@ -1,5 +1,5 @@
-//! The feature level rises only if every member supports it, and a server whose release is too old
-//! neither joins the ensemble nor disturbs it.
+//! An ensemble starts at a feature level, or rises to it, only if every member supports it. A server
+//! whose release is too old neither joins the ensemble nor disturbs it.
 
 use super::message::{LearnerInfo, Message};
 use super::test_cluster::TestCluster;
@@ -16,13 +16,22 @@ const TWO: ServerId = ServerId(2);
 const LEADER: ServerId = ServerId(3);
 const OBSERVER: ServerId = ServerId(4);
 
+/// The epoch of an [`upgraded`] cluster.
+const EPOCH: Epoch = Epoch(2);
+
 fn zab(cluster: &TestCluster, id: ServerId) -> &Zab {
     cluster.servers[&id].zab.as_ref().expect("it runs")
 }
 
-/// Three voters and an observer, all of the new release.
+/// Three voters and an observer, which bootstrapped with the old release and now run the new one.
 fn upgraded() -> TestCluster {
     let mut cluster = TestCluster::new(3, 1);
+    cluster.config.level_max = OLD;
+    cluster.start_all();
+    cluster.wait(1_000);
+    for id in cluster.ids() {
+        cluster.crash(id, 0, 0);
+    }
     cluster.config.level_max = NEW;
     cluster.start_all();
     cluster.wait(1_000);
@@ -77,6 +86,42 @@ fn assert_commits(cluster: &mut TestCluster) -> Zxid {
 }
 
 #[test]
+fn a_new_ensemble_starts_at_the_highest_level_that_all_members_support() {
+    for old in [None, Some(ONE), Some(LEADER), Some(OBSERVER)] {
+        let mut cluster = TestCluster::new(3, 1);
+        for id in [OBSERVER, LEADER, TWO, ONE] {
+            start_as(&mut cluster, id, if old == Some(id) { OLD } else { NEW });
+        }
+        let expected = if old.is_some() { OLD } else { NEW };
+        assert_eq!(levels(&cluster), [expected.0; 4], "{old:?}");
+        assert_eq!(assert_commits(&mut cluster), Zxid::new(Epoch(1), 1));
+    }
+}
+
+#[test]
+fn a_sole_voter_starts_at_the_level_of_its_release() {
+    for level_max in [OLD, NEW] {
+        let mut cluster = TestCluster::new(1, 0);
+        start_as(&mut cluster, ONE, level_max);
+        assert_eq!(levels(&cluster), [level_max.0]);
+        restart_as(&mut cluster, ONE, NEW);
+        assert_eq!(levels(&cluster), [level_max.0]);
+    }
+}
+
+#[test]
+fn an_observer_that_misses_the_bootstrap_can_join_with_any_release() {
+    for level_max in [OLD, NEW] {
+        let mut cluster = TestCluster::new(3, 1);
+        for id in [ONE, TWO, LEADER] {
+            start_as(&mut cluster, id, NEW);
+        }
+        start_as(&mut cluster, OBSERVER, level_max);
+        assert_eq!(levels(&cluster), [1; 4]);
+    }
+}
+
+#[test]
 fn the_feature_level_rises_only_on_request_and_if_every_member_supports_it() {
     let mut cluster = upgraded();
     for member in [ONE, OBSERVER] {
@@ -111,7 +156,7 @@ fn a_server_too_old_for_the_feature_level_gets_no_data_and_reports_why() {
         let before = cluster.servers[&ONE].disk.logged();
         start_as(&mut cluster, ONE, OLD);
         let epoch = assert_commits(&mut cluster).epoch();
-        assert_eq!(epoch, Epoch(1), "the leader was not disturbed");
+        assert_eq!(epoch, EPOCH, "the leader was not disturbed");
         assert_eq!(cluster.servers[&ONE].disk.logged(), before);
         let problem = |id| zab(&cluster, id).problems(cluster.clock()).remove(0);
         let level = NEW;
@@ -148,7 +193,7 @@ fn a_leader_disconnects_a_learner_that_is_too_old() {
         process: old.process,
         incarnation: old.replica.incarnation,
         ensemble: old.ensemble,
-        accepted: Epoch(1),
+        accepted: EPOCH,
     });
     let link = LinkId(1_000);
     cluster.link_up(LEADER, link, ONE, LinkKind::Learner);
@@ -166,7 +211,7 @@ fn a_proposed_configuration_of_a_later_release_only_closes_the_link() {
         .configuration()
         .expect("it has one")
         .clone();
-    later.zxid = Zxid::new(Epoch(1), 1);
+    later.zxid = Zxid::new(EPOCH, 1);
     later.level = FeatureLevel(3);
     let whole = Entry::of_configuration(later, 0);
     let malformed = Entry {
@@ -176,7 +221,7 @@ fn a_proposed_configuration_of_a_later_release_only_closes_the_link() {
     for entry in [whole, malformed] {
         let mut follower = zab(&cluster, ONE).clone();
         let mut out = Vec::new();
-        let zxid = Zxid::new(Epoch(2), 1);
+        let zxid = Zxid::new(Epoch(EPOCH.0 + 1), 1);
         let link = follower.app_link(LEADER).expect("it follows");
         let message = Message::Propose(vec![Entry { zxid, ..entry }]);
         let input = ZabInput::Message { link, message };

@@ -2,7 +2,7 @@
 
 use crate::binary::{Site, run};
 use crate::deployment::{
-    Host, assert_nodes, bootstrap, hosts, kill_all, leader, start_all, wait_for, wait_until,
+    Host, assert_nodes, bootstrap, hosts, kill_all, leader, lines, start_all, wait_for, wait_until,
 };
 use crate::free_addr::free_addr;
 use crate::operator::{EPHEMERAL, SUPER_DIGEST, get_as};
@@ -16,6 +16,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::slice;
 
 const LATEST: u32 = FeatureLevel::LATEST.0;
 
@@ -43,12 +44,34 @@ fn wait_response(host: &Host, level: u32, status: u16, text: &str) {
     });
 }
 
+/// Bootstraps an ensemble while its observer is stopped, so that it starts at the first level.
+fn bootstrap_at_first_level(voters: &[Host], observer: &Host) {
+    let lines = lines(voters) + &observer.line().replace("participant", "observer");
+    for host in voters.iter().chain([observer]) {
+        host.configure(&lines, &format!("{SUPER_DIGEST}\nstandaloneEnabled=false"));
+    }
+    start_all(voters);
+    voters[0].create("/data");
+}
+
+#[test]
+fn a_new_ensemble_starts_at_the_latest_level() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    for host in &all {
+        assert_eq!(host.metric("feature_level"), Some(LATEST.into()));
+    }
+}
+
 #[test]
 fn super_user_raises_the_feature_level_on_the_leader_once_all_members_are_in_sync() {
-    let all = hosts::<3>();
-    bootstrap(&all, SUPER_DIGEST);
+    let all = hosts::<4>();
+    let [voters @ .., observer] = &all;
+    bootstrap_at_first_level(voters, observer);
+    observer.start();
+    assert_nodes(&all, &["data"]);
     let leader = leader(&all);
-    let follower = all
+    let follower = voters
         .iter()
         .find(|host| host.id != leader.id)
         .expect("exists");
@@ -62,10 +85,10 @@ fn super_user_raises_the_feature_level_on_the_leader_once_all_members_are_in_syn
         leader,
         LATEST + 1,
         409,
-        "not supported by the release on servers [1,2,3]",
+        "not supported by the release on servers [1,2,3,4]",
     );
     follower.kill();
-    wait_until("its absence", || leader.metric("learners") == Some(1));
+    wait_until("its absence", || leader.metric("learners") == Some(2));
     wait_response(leader, LATEST, 409, "is not in sync with server");
     assert_eq!(leader.metric("feature_level"), Some(1));
 
@@ -169,7 +192,8 @@ fn write_fixtures() {
         let version = env!("CARGO_PKG_VERSION");
         let archive = format!("{FIXTURES}/{version}-level-{level}.tar.gz");
         assert!(!fs::exists(&archive).expect("looks"), "{archive} exists");
-        let [host] = hosts::<1>();
+        let [host, observer] = hosts::<2>();
+        bootstrap_at_first_level(slice::from_ref(&host), &observer);
         // The first nodes end up in a snapshot, and the others only in the log.
         for (root, snap_count) in [("/fixture", 4), ("/fixture/logged", 100_000)] {
             let settings =

@@ -1,7 +1,7 @@
 //! `ReadableByRelease`: a server never receives or writes an entry or a snapshot of a higher feature
-//! level than its release supports. Until the operator has confirmed the upgrade, all entries and
-//! snapshots must be at the first level. A server that rejects its data directory because the level is
-//! too high must do so before it writes to that directory.
+//! level than its release supports. Until the operator has confirmed the upgrade, no entry or
+//! snapshot may exceed the level at which its ensemble started. A server that rejects its data directory
+//! because the level is too high must do so before it writes to that directory.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -59,9 +59,14 @@ impl Check for ReadableByRelease {
         let Some(level) = level.filter(|level| is_previous || *level > FeatureLevel::FIRST) else {
             return;
         };
+        let ensemble = match seen.fact {
+            Fact::Output(_, Output::Event(Event::Configuration(last))) => Some(last.ensemble),
+            _ => model.ensembles().id_of(seen.server()),
+        };
+        let initial = model.ensembles().initial_level(ensemble);
         let why = if level > level_max {
             Some("which its release cannot read")
-        } else if level > FeatureLevel::FIRST && !model.deployment().releases.is_confirmed {
+        } else if level > initial && !model.deployment().releases.is_confirmed {
             Some("although the operator may still roll back")
         } else {
             None
@@ -75,6 +80,7 @@ impl Check for ReadableByRelease {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::base::EnsembleId;
     use gamekeeper_core::members::Configuration;
     use gamekeeper_core::replication::zab::message::Message;
     use gamekeeper_core::txn::Txn;
@@ -139,6 +145,26 @@ mod tests {
             arrive(&mut script, FeatureLevel::LATEST);
             script.assert_violates(Invariant::ReadableByRelease);
             script.assert_cites("may still roll back");
+        }
+    }
+
+    #[test]
+    fn only_a_new_ensemble_needs_no_confirmation() {
+        let new = Configuration {
+            ensemble: EnsembleId::new(2),
+            ..upgraded(z(0, 1))
+        };
+        let recovered = Configuration {
+            ensemble: EnsembleId::new(3),
+            retired: vec![EnsembleId::new(1)],
+            ..upgraded(z(1, 1))
+        };
+        for existing in [upgraded(z(1, 1)), recovered] {
+            let mut script = Script::checking(Invariant::ReadableByRelease);
+            script.event(4, Event::Configuration(new.clone().into()));
+            script.assert_holds(Invariant::ReadableByRelease);
+            script.event(1, Event::Configuration(existing.into()));
+            script.assert_violates(Invariant::ReadableByRelease);
         }
     }
 

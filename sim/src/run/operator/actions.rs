@@ -118,6 +118,9 @@ impl Situation<'_> {
             Action::Rollback { .. } if self.planned.releases.is_confirmed => {
                 Err(Obstacle::Lasting("the upgrade is confirmed"))
             }
+            Action::Rollback { .. } if self.planned.releases.is_above_first_level => Err(
+                Obstacle::Lasting("the ensemble started at a higher feature level"),
+            ),
             Action::Rollback { count } => Ok(self.install(FeatureLevel::FIRST, count)),
             Action::RaiseLevel { rollbacks } => Ok(self.raise_level(rollbacks)),
         }
