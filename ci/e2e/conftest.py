@@ -1,14 +1,13 @@
-"""Defines the `weekly` marker and the defaults for the environment that ci/server/clients.sh sets."""
+"""Defines the `weekly` marker and the fixture `ensemble`."""
 
 import os
-import pathlib
 
 import pytest
 
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", pathlib.Path(__file__).parents[2] / "target"))
-os.environ.setdefault("GAMEKEEPER", str(TARGET / "release/gamekeeper"))
+from .ensemble import Ensemble
+
+# ci/server/clients.sh runs one suite for each size.
 os.environ.setdefault("ZOOKEEPER_CLUSTER_SIZE", "3")
-os.environ.setdefault("ZOOKEEPER_PORT_OFFSET", "20000")
 
 
 def pytest_configure(config):
@@ -16,6 +15,7 @@ def pytest_configure(config):
 
 
 @pytest.fixture
-def binary():
-    """The absolute path of the server binary."""
-    return pathlib.Path(os.environ["GAMEKEEPER"]).resolve()
+def ensemble(tmp_path):
+    """An ensemble without servers. Those that the test adds are killed when it ends."""
+    with Ensemble(tmp_path) as ensemble:
+        yield ensemble

@@ -1,4 +1,4 @@
-/* LD_PRELOAD shim for ci/e2e/test_faults.py that slows down fsync and fdatasync.
+/* LD_PRELOAD shim for ci/e2e/slow_fsync.py that slows down fsync and fdatasync.
  *
  * The size in bytes of the file that FSYNC_DELAY_FILE names is the delay in milliseconds. The test
  * changes the delay atomically by truncating that file.

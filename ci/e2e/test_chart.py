@@ -10,10 +10,8 @@ import json
 import os
 import re
 import shutil
-import socket
 import ssl
 import struct
-import subprocess
 import time
 
 import pytest
@@ -317,32 +315,26 @@ def test_large_writes_within_a_memory_limit(zk):
     assert measured["process_start_time_seconds"] == pytest.approx(started, abs=HANG_GUARD)
 
 
-def write_apache_data(directory):
+def write_apache_data(server):
     """Let Apache ZooKeeper create /old in a new dataDir."""
-    with socket.create_server(("", 0)) as probe:
-        port = probe.getsockname()[1]
-    java = ["java", "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.preAllocSize=64", "-XX:TieredStopAtLevel=1"]
-    java += ["-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"]
-    with subprocess.Popen([*java, "org.apache.zookeeper.server.ZooKeeperServerMain", str(port), directory]) as apache:
-        try:
-            client = KazooClient(f"127.0.0.1:{port}", connection_retry={"max_tries": -1, "max_delay": 1})
-            client.start(HANG_GUARD)
-            client.create("/old", b"intact")
-            client.stop()
-        finally:
-            apache.kill()
+    with server.configure().start_apache("-Dzookeeper.preAllocSize=64"):
+        client = KazooClient(server.address, connection_retry={"max_tries": -1, "max_delay": 1})
+        client.start(HANG_GUARD)
+        client.create("/old", b"intact")
+        client.stop()
     # A takeover counts a voter only if it has this file, which a standalone server does not write.
-    (directory / "version-2/currentEpoch").write_text("0")
+    (server.data / "version-2/currentEpoch").write_text("0")
 
 
-def test_takeover_is_checked_beforehand(zk):
+def test_takeover_is_checked_beforehand(zk, ensemble):
     """The old release has ZooKeeper's files in idle pods, so that the cluster needs no second image."""
     zk.values |= yaml.safe_load(code_blocks("kubernetes/takeover.md", "yaml")[0])
     zk.name = zk.values["fullnameOverride"]
     zk.sh('helm install zookeeper "$CHART" -f values.yaml --set maintenance=true --wait')
-    write_apache_data(zk.directory / "apache")
+    apache = ensemble.add(name="apache")
+    write_apache_data(apache)
     for ordinal in zk.ordinals():
-        zk.sh(f"kubectl cp apache/version-2 {zk.name}-{ordinal}:/var/lib/gamekeeper/data")
+        zk.sh(f"kubectl cp {apache.data}/version-2 {zk.name}-{ordinal}:/var/lib/gamekeeper/data")
     old, log = zk.pod_ids(), "/var/lib/gamekeeper/data/version-2/log.1"
 
     zk.execute(1, f"sed -i s/intact/broken/ {log}")

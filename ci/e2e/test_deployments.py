@@ -8,16 +8,17 @@ deployment's credentials. Needs a JDK, OpenSSL 3, ZooKeeper's jars and MIT Kerbe
 import os
 import shlex
 import subprocess
-import time
 from dataclasses import dataclass, field
 
 import pytest
 
+from .ensemble import ADMIN, CLIENT, ELECTION, METRICS, QUORUM, SECURE, SPARE
+from .java import JAVA, QUICK_JVM, classpath
+
 pytestmark = pytest.mark.weekly
 
 IDS = (1, 2, 3)
-BASE = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 600
-CLIENT, SECURE, QUORUM, ELECTION, ADMIN, METRICS, KDC = range(BASE, BASE + 70, 10)
+KDC = SPARE + 1
 PASSWORD = "store-secret"
 REALM = "EXAMPLE.TEST"
 ZOOKEEPER = "org.apache.zookeeper"
@@ -35,7 +36,6 @@ QUORUM_SASL = [
     "quorum.auth.learner.saslLoginContext=QuorumLearner",
     "quorum.auth.server.saslLoginContext=QuorumServer",
 ]
-QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 
 
 def run(directory, command, **options):
@@ -106,7 +106,7 @@ udp_preference_limit = 1
 
 
 @dataclass
-class Server:
+class Deployment:
     """What a tool generates for one server, and how a client reaches that server."""
 
     settings: list
@@ -182,7 +182,7 @@ export SERVER_JVMFLAGS="$SERVER_JVMFLAGS -Djava.security.auth.login.config={conf
 export CLIENT_JVMFLAGS="$CLIENT_JVMFLAGS -Djava.security.auth.login.config={conf}/client_jaas.conf"
 """
     jaas = kerberos_jaas(realm(), "doNotPrompt=true", "refreshKrb5Config=true")
-    return Server(settings, CLIENT + me, ["sasl: app"], jaas=jaas, files={"zookeeper-env.sh": script})
+    return Deployment(settings, CLIENT + me, ["sasl: app"], jaas=jaas, files={"zookeeper-env.sh": script})
 
 
 def cp_ansible(me, conf, stores, jaas, *more):
@@ -204,7 +204,7 @@ def cp_ansible(me, conf, stores, jaas, *more):
     ]
     flags = f"-Djdk.tls.ephemeralDHKeySize=2048 -Djava.security.auth.login.config={conf}/jaas.conf"
     env = {"KAFKA_HEAP_OPTS": "-Xmx1g", "KAFKA_OPTS": flags}
-    return Server(settings, SECURE + me, ["sasl: app"], tls, jaas, env)
+    return Deployment(settings, SECURE + me, ["sasl: app"], tls, jaas, env)
 
 
 def cp_ansible_kerberos(me, conf, stores, realm):
@@ -219,9 +219,9 @@ def cp_ansible_digest(me, conf, stores, realm):
 
 def cp_ansible_mtls(me, conf, stores, realm):
     """Clients have only certificates, so the JAAS file has no section for them."""
-    server = cp_ansible(me, conf, stores, QUORUM_JAAS, "ssl.clientAuth=need", *QUORUM_SASL)
-    server.identities = ["x509: CN=own"]
-    return server
+    deployment = cp_ansible(me, conf, stores, QUORUM_JAAS, "ssl.clientAuth=need", *QUORUM_SASL)
+    deployment.identities = ["x509: CN=own"]
+    return deployment
 
 
 def bitnami(me, conf, stores, realm):
@@ -260,7 +260,7 @@ def bitnami(me, conf, stores, realm):
     ]
     flags = f"-Xmx1024m -Djava.security.auth.login.config={conf}/jaas.conf -Dzookeeper.electionPortBindRetry=0"
     files = {"java.env": f'export JVMFLAGS=" {flags}"\n'}
-    return Server(settings, SECURE + me, ["sasl: app"], tls, DIGEST_JAAS + QUORUM_JAAS, files=files)
+    return Deployment(settings, SECURE + me, ["sasl: app"], tls, DIGEST_JAAS + QUORUM_JAAS, files=files)
 
 
 def strimzi(me, conf, stores, realm):
@@ -283,7 +283,7 @@ def strimzi(me, conf, stores, realm):
         *members(lambda n: f":participant;127.0.0.1:{CLIENT + n}", lambda n: "0.0.0.0" if n == me else "localhost"),
     ]
     env = {"KAFKA_OPTS": " -Dzookeeper.skipACL=yes -Dzookeeper.electionPortBindRetry=0"}
-    return Server(settings, SECURE + me, ["x509: CN=own"], tls, env=env)
+    return Deployment(settings, SECURE + me, ["x509: CN=own"], tls, env=env)
 
 
 def stackable(me, conf, stores, realm):
@@ -313,23 +313,23 @@ def stackable(me, conf, stores, realm):
         f"-Dlogback.configurationFile={conf}/logback.xml"
     )
     tls = (stores / "keys.jks", stores / "trust.jks")
-    return Server(settings, SECURE + me, ["x509: CN=own"], tls, env={"SERVER_JVMFLAGS": flags})
+    return Deployment(settings, SECURE + me, ["x509: CN=own"], tls, env={"SERVER_JVMFLAGS": flags})
 
 
-def shell(server, conf, krb5, commands):
+def shell(deployment, conf, krb5, commands):
     """Runs commands in ZooKeeper's shell, and returns its output."""
     properties = {"java.security.krb5.conf": krb5, "zookeeper.sasl.client.canonicalize.hostname": "false"}
-    if "Client" in server.jaas:
+    if "Client" in deployment.jaas:
         properties["java.security.auth.login.config"] = conf / "jaas.conf"
-    if server.tls:
+    if deployment.tls:
         properties["zookeeper.client.secure"] = "true"
         properties["zookeeper.clientCnxnSocket"] = f"{ZOOKEEPER}.ClientCnxnSocketNetty"
-        for store, path in zip(("keyStore", "trustStore"), server.tls):
+        for store, path in zip(("keyStore", "trustStore"), deployment.tls):
             properties[f"zookeeper.ssl.{store}.location"] = path
             properties[f"zookeeper.ssl.{store}.password"] = PASSWORD
-    jars = ":".join(f"/usr/share/java/{jar}.jar" for jar in ("zookeeper", "slf4j-nop", "netty-codec", "netty-resolver"))
+    jars = classpath("zookeeper", "slf4j-nop", "netty-codec", "netty-resolver")
     flags = [*QUICK_JVM, "-cp", jars, *(f"-D{key}={value}" for key, value in properties.items())]
-    command = ["/usr/bin/java", *flags, f"{ZOOKEEPER}.ZooKeeperMain", "-server", f"localhost:{server.port}"]
+    command = [JAVA, *flags, f"{ZOOKEEPER}.ZooKeeperMain", "-server", f"localhost:{deployment.port}"]
     text = "\n".join([*commands, "quit", ""])
     done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=120)
     return done.stdout + done.stderr
@@ -338,7 +338,7 @@ def shell(server, conf, krb5, commands):
 @pytest.mark.parametrize(
     "tool", [ambari, cp_ansible_kerberos, cp_ansible_digest, cp_ansible_mtls, bitnami, strimzi, stackable]
 )
-def test_generated_configuration_starts_and_serves(tool, binary, stores, tmp_path, request):
+def test_generated_configuration_starts_and_serves(tool, ensemble, stores, tmp_path, request):
     krb5 = tmp_path / "krb5.conf"
     krb5.touch()
 
@@ -347,29 +347,22 @@ def test_generated_configuration_starts_and_serves(tool, binary, stores, tmp_pat
         krb5.write_text((path / "krb5.conf").read_text())
         return path
 
-    servers = {}
+    deployments = {}
     for me in IDS:
-        conf = tmp_path / str(me)
-        (conf / "data").mkdir(parents=True)
-        server = tool(me, conf, stores, realm)
-        settings = "\n".join([f"dataDir={conf}/data", *server.settings])
-        for name, text in {"zoo.cfg": settings, "data/myid": str(me), "jaas.conf": server.jaas, **server.files}.items():
-            (conf / name).write_text(text)
-        with open(conf / "log", "w") as log:
-            env = {"KRB5_CONFIG": str(krb5), **server.env}
-            process = subprocess.Popen([binary, conf / "zoo.cfg"], env=env, stderr=log)
-        request.addfinalizer(process.wait)
-        request.addfinalizer(process.kill)
-        servers[me] = (server, conf, process)
+        server = ensemble.add(me)
+        deployment = deployments[server] = tool(me, server.directory, stores, realm)
+        server.write_config([f"dataDir={server.data}", *deployment.settings])
+        server.write_myid()
+        for name, text in {"jaas.conf": deployment.jaas, **deployment.files}.items():
+            (server.directory / name).write_text(text)
+        server.start(["env", "-i", f"KRB5_CONFIG={krb5}", *(f"{key}={value}" for key, value in deployment.env.items())])
 
-    deadline = time.monotonic() + 60
-    for server, conf, process in servers.values():
-        while "ready for connections" not in (log := (conf / "log").read_text()):
-            assert process.poll() is None and time.monotonic() < deadline, log
-            time.sleep(0.1)
-    for me, (server, conf, _) in servers.items():
-        output = shell(server, conf, krb5, [f"create /n{me} written-{me} auth::cdrwa", "get /n1", "whoami"])
-        for expected in [f"Created /n{me}", "written-1", *server.identities]:
-            assert expected in output.splitlines(), output + (conf / "log").read_text()
+    for server in ensemble.servers:
+        server.wait_until_logged("ready for connections")
+    for server, deployment in deployments.items():
+        commands = [f"create /n{server.id} written-{server.id} auth::cdrwa", "get /n1", "whoami"]
+        output = shell(deployment, server.directory, krb5, commands)
+        for expected in [f"Created /n{server.id}", "written-1", *deployment.identities]:
+            assert expected in output.splitlines(), output + server.log()
     if tool is strimzi:
-        assert "JVM flag: skipACL=yes" in (tmp_path / "1/log").read_text()
+        assert "JVM flag: skipACL=yes" in ensemble.servers[0].log()

@@ -33,14 +33,18 @@ import pytest
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import KazooException
 
+from .ensemble import GAMEKEEPER, Ensemble, Server, roles, wait_until
+from .namespaces import run_in_namespaces
+from .slow_fsync import SlowFsync
+
 pytestmark = pytest.mark.weekly
 
 HANG_GUARD = 60
 HUNG_DISK = 3600
+SETTINGS = ["tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0", "4lw.commands.whitelist=*"]
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 # The test's own address on the client network. Server N is 10.2.0.N there, and 10.1.0.N for its peers.
 TEST_ADDRESS = "10.2.0.100"
-UNSHARE = ["unshare", "--net", "--mount", "--pid", "--kill-child"]
 
 
 def run(*commands):
@@ -49,10 +53,7 @@ def run(*commands):
 
 
 def wait_for(condition, event):
-    deadline = time.monotonic() + HANG_GUARD
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out after {HANG_GUARD} s waiting for {event}"
-        time.sleep(0.05)
+    wait_until(condition, event, HANG_GUARD, interval=0.05)
 
 
 class Network:
@@ -87,19 +88,13 @@ class Network:
                 os.write(self.devices[target], packet)
 
 
-class Server:
+class Machine(Server):
     """A server in its own network namespace, with a TUN device for peers and a veth pair for clients."""
 
-    def __init__(self, binary, server_id, members):
-        self.binary, self.id, self.name = binary, server_id, f"zk{server_id}"
-        self.address, self.process = f"10.2.0.{server_id}", None
-        self.directory = pathlib.Path(self.name).absolute()
-        self.directory.mkdir()
-        (self.directory / "myid").write_text(str(server_id))
-        (self.directory / "fsync-delay").touch()
-        timing = ["tickTime=2000", "initLimit=10", "syncLimit=5"]
-        settings = [f"dataDir={self.directory}", "clientPort=2181", "maxClientCnxns=0", "4lw.commands.whitelist=*"]
-        (self.directory / "zoo.cfg").write_text("\n".join(timing + settings + members))
+    def __init__(self, parent, server_id):
+        self.name = f"zk{server_id}"
+        super().__init__(parent / self.name, server_id, host=f"10.2.0.{server_id}")
+        self.fsync = SlowFsync(self.directory)
         self.tun = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(self.tun, TUNSETIFF, struct.pack("16sH22x", b"peers", IFF_TUN | IFF_NO_PI))
         run(
@@ -107,34 +102,18 @@ class Server:
             f"ip link set peers netns {self.name}",
             f"ip link add {self.name} up master clients type veth peer name eth0 netns {self.name}",
             f"ip -n {self.name} address add 10.1.0.{server_id}/24 dev peers",
-            f"ip -n {self.name} address add {self.address}/24 dev eth0",
+            f"ip -n {self.name} address add {self.host}/24 dev eth0",
             *(f"ip -n {self.name} link set {device} up" for device in ("lo", "peers", "eth0")),
         )
 
-    def start(self):
-        shim = {"LD_PRELOAD": os.path.abspath("slow_fsync.so"), "FSYNC_DELAY_FILE": self.directory / "fsync-delay"}
-        command = ["ip", "netns", "exec", self.name, self.binary, self.directory / "zoo.cfg"]
-        with open(self.directory / "log", "a") as log:
-            self.process = subprocess.Popen(command, stderr=log, env=os.environ | shim)
-
-    def assert_running(self):
-        assert self.process.poll() is None, f"server {self.id} exited with code {self.process.returncode}"
+    def start(self, prefix=()):
+        return super().start(["ip", "netns", "exec", self.name, *self.fsync.prefix, *prefix])
 
     def kill(self):
+        """Kill the server, and fail if it has already exited."""
         self.assert_running()
-        self.process.kill()
-        self.process.wait()
+        super().kill()
         self.process = None
-
-    def delay_fsync(self, seconds):
-        os.truncate(self.directory / "fsync-delay", round(seconds * 1000))
-
-    def query(self, word, field):
-        """Return a field of the response to a four-letter word, or None if the server does not report it."""
-        with contextlib.suppress(OSError), socket.create_connection((self.address, 2181), 5) as connection:
-            connection.sendall(word.encode())
-            match = re.search(rf"^{field}\s+(\S+)", connection.makefile().read(), re.MULTILINE)
-            return match and match[1]
 
     def count_elections(self):
         count = self.query("mntr", "zk_looking_count")
@@ -142,15 +121,16 @@ class Server:
         return int(count)
 
 
-class Ensemble:
+class RoutedEnsemble(Ensemble):
     """Running servers that know each other by host name. The observers have the highest ids."""
 
-    def __init__(self, binary, voters=3, observers=0):
-        roles = dict(enumerate(["participant"] * voters + ["observer"] * observers, 1))
-        members = [f"server.{n}=zk{n}:2888:3888:{role}" for n, role in roles.items()]
+    def __init__(self, voters=3, observers=0):
+        super().__init__(pathlib.Path.cwd())
+        members = roles(voters, observers)
+        self.initial_members = [f"server.{n}=zk{n}:2888:3888:{role}" for n, role in members.items()]
         # These files are mounted over those in /etc, so later writes to them change name resolution.
         resolver = {
-            "hosts": "".join(f"10.1.0.{n} zk{n}\n" for n in roles),
+            "hosts": "".join(f"10.1.0.{n} zk{n}\n" for n in members),
             "resolv.conf": "nameserver 127.0.0.1\n",
             "nsswitch.conf": "hosts: files dns\n",
         }
@@ -160,7 +140,7 @@ class Ensemble:
         run("mkdir -p /run/netns", "mount -t tmpfs tmpfs /run/netns")
         run("ip link set lo up")
         run("ip link add clients up type bridge", f"ip address add {TEST_ADDRESS}/24 dev clients")
-        self.binary, self.servers = binary, [Server(binary, n, members) for n in roles]
+        self.servers = [Machine(self.directory, n).configure(self.initial_members, SETTINGS) for n in members]
         self.network = Network(self.servers)
         for server in self.servers:
             server.start()
@@ -171,7 +151,7 @@ class Ensemble:
         servers, modes = servers or self.servers, []
 
         def poll_modes():
-            modes[:] = [server.query("srvr", "Mode:") for server in servers]
+            modes[:] = [server.mode() for server in servers]
             return all(modes) and modes.count("leader") == 1
 
         wait_for(poll_modes, f"servers {[server.id for server in servers]} to serve under one leader")
@@ -180,14 +160,14 @@ class Ensemble:
 
     def delay_fsync(self, seconds):
         for server in self.servers:
-            server.delay_fsync(seconds)
+            server.fsync.delay(seconds)
 
 
 class Client(KazooClient):
     """A session on one server that records when it is disconnected."""
 
     def __init__(self, server, timeout=10):
-        super().__init__(f"{server.address}:2181", timeout=timeout)
+        super().__init__(server.address, timeout=timeout)
         self.server, self.disconnects, self.responses = server, [], []
         self.add_listener(self.record_state)
         self.start(HANG_GUARD)
@@ -225,7 +205,7 @@ class Balancer:
 
     @staticmethod
     def forward(client, server):
-        with contextlib.suppress(OSError), client, socket.create_connection((server.address, 2181)) as backend:
+        with contextlib.suppress(OSError), client, socket.create_connection((server.host, server.port)) as backend:
             targets = {client: backend, backend: client}
             while True:
                 for source in select.select(list(targets), [], [])[0]:
@@ -249,10 +229,10 @@ def assert_progress(clients, responses=10):
 def history(ensemble):
     """zkcheck accepts a history in which the leader is killed and isolated, with and without slow links or disks."""
     seed, network = int(os.environ.get("SEED", "1")), ensemble.network
-    hosts = ",".join(f"{server.address}:2181" for server in ensemble.servers)
+    hosts = ensemble.connect_string()
     flags = f"--hosts {hosts} --out history.jsonl --service gamekeeper --clients 2 --seconds 3600 --seed {seed}"
     with open("recorder.log", "w") as log:
-        command = [ensemble.binary.with_name("zkcli"), "record", *flags.split()]
+        command = [GAMEKEEPER.with_name("zkcli"), "record", *flags.split()]
         recorder = subprocess.Popen(command, stdout=log, stderr=log)
     slowdowns = [(0, 0), (0.2, 0), (0, 0.2)]
     schedule = [(*slowdown, fault) for slowdown in slowdowns for fault in ("kill", "isolate")]
@@ -278,7 +258,7 @@ def history(ensemble):
     assert recorder.poll() is None, "zkcli record ended before the fault schedule; see recorder.log"
     recorder.terminate()
     assert recorder.wait(HANG_GUARD) == 0, "zkcli record failed; see recorder.log"
-    command = [ensemble.binary.with_name("zkcheck"), "history.jsonl"]
+    command = [GAMEKEEPER.with_name("zkcheck"), "history.jsonl"]
     verdict = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert verdict.returncode == 0, f"zkcheck did not accept the history of seed {seed}: {verdict.stdout}"
     return verdict.stdout.splitlines()[0]
@@ -320,19 +300,18 @@ def dns(ensemble, hangs):
 def cloned_machine(ensemble):
     """A clone of server 1 starts only once the name is its own. The observer's machine runs the clone."""
     original, *others, clone = ensemble.servers
-    hosts, cfg, log = pathlib.Path("hosts"), clone.directory / "zoo.cfg", clone.directory / "log"
+    hosts = pathlib.Path("hosts")
     names = hosts.read_text()
     original.kill()
     clone.kill()
-    shutil.rmtree(clone.directory / "gamekeeper")
-    shutil.copytree(original.directory / "gamekeeper", clone.directory / "gamekeeper")
-    shutil.copy(original.directory / "myid", clone.directory)
+    shutil.rmtree(clone.data / "gamekeeper")
+    shutil.copytree(original.data / "gamekeeper", clone.data / "gamekeeper")
+    shutil.copy(original.data / "myid", clone.data)
 
     def start_clone(expected):
-        log.write_text("")
         clone.start()
-        wait_for(lambda: re.search("waiting to start|recovery complete", log.read_text()), "the clone's decision")
-        assert expected in log.read_text(), f"the clone did not log `{expected}`"
+        wait_for(lambda: re.search("waiting to start|recovery complete", clone.log()), "the clone's decision")
+        assert expected in clone.log(), f"the clone did not log `{expected}`"
 
     # While the name does not resolve, the original starts and the clone does not.
     hosts.write_text(names.replace("zk1", "unused"))
@@ -345,11 +324,11 @@ def cloned_machine(ensemble):
     hosts.write_text(names)
     start_clone("waiting to start")
     hosts.write_text(names.replace("10.1.0.1", f"10.1.0.{clone.id}"))
-    wait_for(lambda: "recovery complete" in log.read_text(), "the server to start at its new address")
+    wait_for(lambda: "recovery complete" in clone.log(), "the server to start at its new address")
     clone.kill()
 
     hosts.write_text(names)
-    cfg.write_text(cfg.read_text() + "\nquorumListenOnAllIPs=true")
+    clone.extend_config("quorumListenOnAllIPs=true")
     start_clone("recovery complete")
 
 
@@ -359,9 +338,9 @@ def filtered_ipv6(ensemble):
         server.kill()
         # The resolver prefers this address, and the router drops IPv6.
         run(f"ip -n {server.name} address add 2001:db8::{server.id}/64 dev peers nodad")
-        with open("hosts", "a") as hosts, open(server.directory / "zoo.cfg", "a") as cfg:
+        with open("hosts", "a") as hosts:
             hosts.write(f"2001:db8::{server.id} {server.name}\n")
-            cfg.write("\ncnxTimeout=3600000")
+        server.extend_config("cnxTimeout=3600000")
     for server in ensemble.servers:
         server.start()
     leader, followers = ensemble.wait_for_leader()
@@ -404,7 +383,7 @@ def short_partition(ensemble):
     _, (follower, _) = ensemble.wait_for_leader()
     writer = Client(follower, timeout=30).repeat(lambda client: client.set("/", b"x"), 0.02)
     assert_progress([writer])
-    with socket.create_connection((follower.address, 2181), HANG_GUARD) as sessionless:
+    with socket.create_connection((follower.host, follower.port), HANG_GUARD) as sessionless:
         ensemble.network.partition(follower)
         assert not sessionless.recv(1)
     ensemble.network.partition()
@@ -424,7 +403,7 @@ def lasting_partition(ensemble, of_leader, is_balanced=False):
                 # for each client makes that certain, and bounds it.
                 client.set_hosts(Balancer([isolated] * 3 + [healthy]).host)
             else:
-                client.set_hosts([f"{server.address}:2181" for server in ensemble.servers])
+                client.set_hosts(ensemble.connect_string())
             sessions[client] = client.client_id
         time.sleep(0.7)
     ensemble.network.partition(isolated)
@@ -474,7 +453,7 @@ def hung_observer(ensemble):
     leader, (*_, observer) = ensemble.wait_for_leader()
     reader, values = Client(observer, timeout=30), set()
     assert_progress([reader.repeat(lambda client: values.add(client.get("/")[0]), 0.05)])
-    observer.delay_fsync(HUNG_DISK)
+    observer.fsync.delay(HUNG_DISK)
     Client(leader).set("/", b"new")
     wait_for(lambda: b"new" in values or reader.disconnects, "the observer to serve the new value or to disconnect")
 
@@ -492,7 +471,7 @@ def hung_candidate(ensemble):
     wait_for(lambda: len({server.query("srvr", "Zxid:") for server in ensemble.servers}) == 1, "equal logs")
     time.sleep(1)
     before = follower.count_elections()
-    candidate.delay_fsync(HUNG_DISK)
+    candidate.fsync.delay(HUNG_DISK)
     leader.kill()
     leader.start()
     ensemble.wait_for_leader(healthy)
@@ -529,12 +508,12 @@ CASES = {
 }
 
 
-def run_case(binary, name):
+def run_case(name):
     """Run one case as the init process of a PID namespace, whose other processes end when this one exits."""
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     test, size = CASES[name]
     try:
-        ensemble = Ensemble(pathlib.Path(binary), **size)
+        ensemble = RoutedEnsemble(**size)
         note = test(ensemble)
         for server in ensemble.servers:
             if server.process:
@@ -547,23 +526,18 @@ def run_case(binary, name):
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_case(binary, name):
-    script, binary = pathlib.Path(__file__).absolute(), str(binary)
-    missing = [tool for tool in (binary, "ip", "unshare", "cc") if not shutil.which(tool)]
+def test_case(name):
+    missing = [tool for tool in (str(GAMEKEEPER), "ip", "unshare", "cc") if not shutil.which(tool)]
     if not os.access("/dev/net/tun", os.W_OK):
         missing.append("access to /dev/net/tun")
-    if "unshare" not in missing and subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
-        missing.append("the privilege to create namespaces (run as root)")
     assert not missing, f"the case was not run; missing: {', '.join(missing)}"
     with tempfile.TemporaryDirectory(prefix="faults.") as directory:
-        compiler = ["cc", "-shared", "-fPIC", "-o", "slow_fsync.so", script.with_name("slow_fsync.c")]
-        subprocess.run(compiler, cwd=directory, check=True)
-        code = subprocess.run([*UNSHARE, sys.executable, script, binary, name], cwd=directory).returncode
+        code = run_in_namespaces(__name__, directory, name)
         if code != 0 and (keep := os.environ.get("KEEP")):
             shutil.copytree(directory, pathlib.Path(keep, name.replace(":", "-")), dirs_exist_ok=True)
     assert code == 0, f"{name} failed; its output has the reason"
 
 
-# `test_case` runs this file as a script inside the new namespaces.
+# `test_case` runs this module inside the new namespaces.
 if __name__ == "__main__":
     run_case(*sys.argv[1:])

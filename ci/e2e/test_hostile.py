@@ -4,7 +4,6 @@ Set HOSTILE_SECONDS=3600 to run it for an hour. SEED selects the input.
 """
 
 import os
-import pathlib
 import random
 import socket
 import struct
@@ -14,7 +13,8 @@ import time
 import pytest
 from kazoo.client import KazooClient
 
-from .test_tls import PORT, ensemble  # noqa: F401 (a fixture)
+from .ensemble import ADMIN, CLIENT, QUORUM, SECURE
+from .tls import create_ca, start_with_tls
 
 SECONDS = float(os.environ.get("HOSTILE_SECONDS", "10"))
 SEED = os.environ.get("SEED", "1")
@@ -22,8 +22,8 @@ CONNECT = struct.pack(">iiqiqi", 44, 0, 0, 30000, 0, 16) + bytes(16)
 HELLO = b"GKPW"
 TLS = b"\x16\x03\x01"
 OPERATIONS = [*range(-1, 23), *range(100, 108), -10, -11]
-# Maximum memory growth of a server over the test, in MB.
-GROWTH = 100
+# Maximum memory growth of a server over the test.
+GROWTH_BYTES = 100_000_000
 
 
 def request(rng):
@@ -71,22 +71,20 @@ def attack(port, bytes_for, end):
             held.pop(0).close()
 
 
-def memory(server):
-    pages = pathlib.Path(f"/proc/{server.pid}/statm").read_text().split()[1]
-    return int(pages) * 4096 / 1e6
-
-
 @pytest.mark.filterwarnings("ignore")
-def test_a_well_behaved_client_is_unaffected(ensemble):  # noqa: F811
-    # Without port unification, TLS would reject every hello before the server decodes it.
-    servers = [ensemble(number, "good", settings=["portUnification=true"]) for number in (1, 2, 3)]
-    client = KazooClient(f"127.0.0.1:{PORT + 12}", timeout=10)
+def test_a_well_behaved_client_is_unaffected(ensemble):
+    create_ca(ensemble.directory, "good")
+    servers = ensemble.create(3)
+    for server in servers:
+        # Without port unification, TLS would reject every hello before the server decodes it.
+        start_with_tls(ensemble, server, "good", ["portUnification=true"])
+    client = KazooClient(servers[1].address, timeout=10)
     client.start(timeout=60)
     client.create("/good")
-    before = [memory(server) for server in servers]
+    before = [server.resident_bytes() for server in servers]
     end = time.monotonic() + SECONDS
-    ports = {0: for_servers, 10: for_clients, 20: for_tls, 3: for_operators}
-    targets = [(PORT + above + 1, bytes_for, end) for above, bytes_for in ports.items()]
+    ports = {QUORUM: for_servers, CLIENT: for_clients, SECURE: for_tls, ADMIN: for_operators}
+    targets = [(base + 1, bytes_for, end) for base, bytes_for in ports.items()]
     attackers = [threading.Thread(target=attack, args=target) for target in targets]
     for attacker in attackers:
         attacker.start()
@@ -98,5 +96,5 @@ def test_a_well_behaved_client_is_unaffected(ensemble):  # noqa: F811
     for attacker in attackers:
         attacker.join()
     client.stop()
-    assert [server.poll() for server in servers] == [None] * 3
-    assert max(memory(server) for server in servers) < max(before) + GROWTH
+    assert all(server.is_running() for server in servers)
+    assert max(server.resident_bytes() for server in servers) < max(before) + GROWTH_BYTES

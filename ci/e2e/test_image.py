@@ -15,7 +15,7 @@ import time
 import pytest
 import yaml
 
-from .conftest import TARGET
+from .ensemble import TARGET
 
 pytestmark = pytest.mark.weekly
 

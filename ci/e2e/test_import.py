@@ -7,31 +7,25 @@ Needs kazoo, zookeeper-utils and Debian's packages zookeeper and libsnappy-java.
 import os
 import random
 import shutil
-import socket
 import subprocess
 
 import pytest
 from kazoo.client import KazooClient
 from kazoo.security import make_acl
 
-from .test_migration import APACHE, GAMEKEEPER, JARS, PORT, Server, config, connected, tree
+from .ensemble import ELECTION, GAMEKEEPER, QUORUM
+from .znodes import connected, tree
 
 pytestmark = pytest.mark.weekly
 
 PATHS = [f"/{top}{below}" for top in "abc" for below in ["", "/x", "/y", "/x/z"]]
-SETTINGS = "reconfigEnabled=true\nstandaloneEnabled=false\ninitLimit=10\nsyncLimit=5\nskipACL=yes\n"
+SETTINGS = ["reconfigEnabled=true", "standaloneEnabled=false", "initLimit=10", "syncLimit=5", "skipACL=yes"]
+SMALL_FILES = ["-Dzookeeper.snapCount=100", "-Dzookeeper.preAllocSize=16"]
 
 
-def apache(*flags):
-    java, *_, main = APACHE
-    jars = f"{JARS}:/usr/share/java/snappy-java.jar"
-    small = ["-Dzookeeper.snapCount=100", "-Dzookeeper.preAllocSize=16"]
-    return [java, "-XX:TieredStopAtLevel=1", *small, *flags, "-cp", jars, main]
-
-
-def connect():
+def connect(server):
     retry = {"max_tries": -1, "max_delay": 1}
-    client = KazooClient([f"127.0.0.1:{PORT}"] * 5, timeout=40, connection_retry=retry)
+    client = KazooClient([server.address] * 5, timeout=40, connection_retry=retry)
     client.start(timeout=120)
     connected(client)
     return client
@@ -63,68 +57,66 @@ def write_randomly(client, rng, count):
 
 
 def gamekeeper(*arguments):
-    done = subprocess.run([*GAMEKEEPER, *arguments], capture_output=True, text=True, check=False)
+    done = subprocess.run([GAMEKEEPER, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0 and "WARN" not in done.stderr, done.stderr
     return done.stdout
 
 
-def imported(work, snapshot, name):
+def imported(server, snapshot, name):
     """Imports one snapshot, renamed to `name`, together with all logs. Returns a dump of the result."""
-    for directory in ["new", "copy"]:
-        shutil.rmtree(work / directory, ignore_errors=True)
-    shutil.copytree(snapshot.parent, work / "copy", ignore=shutil.ignore_patterns("snapshot.*"))
-    shutil.copy(snapshot, work / "copy" / name)
-    gamekeeper("import", config(work, "new"), "--from", work / "copy")
-    return gamekeeper("dump", next((work / "new/gamekeeper").glob("snap.*")))
-
-
-def metric(name):
-    with socket.create_connection(("127.0.0.1", PORT)) as server:
-        server.sendall(b"mntr")
-        return dict(line.split("\t") for line in server.makefile())[name].strip()
+    copy = server.directory / "copy"
+    for directory in [server.data, copy]:
+        shutil.rmtree(directory, ignore_errors=True)
+    shutil.copytree(snapshot.parent, copy, ignore=shutil.ignore_patterns("snapshot.*"))
+    shutil.copy(snapshot, copy / name)
+    gamekeeper("import", server.config, "--from", copy)
+    return gamekeeper("dump", next((server.data / "gamekeeper").glob("snap.*")))
 
 
 @pytest.mark.parametrize("compression, lists_paths", [("gz", "true"), ("snappy", "false")])
-def test_import_is_exact(tmp_path, compression, lists_paths):
+def test_import_is_exact(ensemble, compression, lists_paths):
     # Only the weekly run installs this package, and every run imports this module.
     from zookeeper_utils.snapshot import read_zookeeper_snapshot
     from zookeeper_utils.txlog import get_transaction_ranges
 
     rng = random.Random(os.environ.get("SEED", "1"))
-    member = f"server.1=127.0.0.1:{PORT + 1}:{PORT + 2};127.0.0.1:{PORT}"
-    (tmp_path / "apache").mkdir()
-    (tmp_path / "apache/myid").write_text("1")
+    # The servers run in turn, on the same port.
+    apache, new, back = (ensemble.add(name=name).configure([], ["tickTime=2000"]) for name in ["apache", "new", "back"])
+    member = f"server.1=127.0.0.1:{QUORUM + 1}:{ELECTION + 1};{apache.address}"
+    apache.extend_config(*SETTINGS, member)
+    apache.write_myid()
     flags = [f"-Dzookeeper.snapshot.compression.method={compression}"]
     flags += [f"-Dzookeeper.closeSessionTxn.enabled={lists_paths}"]
-    with Server(apache(*flags), config(tmp_path, "apache", f"{SETTINGS}{member}\n")):
+    with apache.start_apache(*SMALL_FILES, *flags):
         for _ in range(12):
-            client = connect()
+            client = connect(apache)
             write_randomly(client, rng, 80)
             client.stop()
-        client = connect()
+        client = connect(apache)
         client.reconfig(joining=None, leaving=None, new_members=member)
         write_randomly(client, rng, 80)
         expected = tree(client)
-    files = (tmp_path / "apache/version-2").glob("snapshot.*")
+    files = (apache.data / "version-2").glob("snapshot.*")
     snapshots = sorted(files, key=lambda file: int(file.name.split(".")[1], 16))
     # The server may have been killed while it wrote the last snapshot.
     snapshots.pop()
     assert len(snapshots) > 5
-    dump = imported(tmp_path, snapshots[0], snapshots[0].name)
+    dump = imported(new, snapshots[0], snapshots[0].name)
     for earlier, snapshot in zip(snapshots, snapshots[1:]):
-        assert imported(tmp_path, snapshot, snapshot.name) == dump
+        assert imported(new, snapshot, snapshot.name) == dump
         # Renamed to an earlier zxid, the snapshot acts as a fuzzy one that already has the transactions in between.
-        assert imported(tmp_path, snapshot, earlier.name) == dump
-    with Server(GAMEKEEPER, tmp_path / "new.cfg"):
+        assert imported(new, snapshot, earlier.name) == dump
+    with new.start():
         connected(client)
         assert tree(client) == expected
-    gamekeeper("export", tmp_path / "new.cfg", "--to", tmp_path / "back")
-    parsed = read_zookeeper_snapshot(next((tmp_path / "back").glob("*/snapshot.*")), lambda _: True)
+    gamekeeper("export", new.config, "--to", back.data)
+    parsed = read_zookeeper_snapshot(next(back.data.glob("*/snapshot.*")), lambda _: True)
     assert {node["path"] or "/" for node in parsed["nodes"]} >= {path for path, *_ in expected}
-    [(first, last, _)] = get_transaction_ranges(list((tmp_path / "back").glob("*/log.*")))
-    assert first == last and (tmp_path / f"back/version-2/snapshot.{last - 1:x}").exists()
-    with Server(apache(), config(tmp_path, "back", "4lw.commands.whitelist=mntr\n")):
+    [(first, last, _)] = get_transaction_ranges(list(back.data.glob("*/log.*")))
+    assert first == last and (back.data / f"version-2/snapshot.{last - 1:x}").exists()
+    back.extend_config("4lw.commands.whitelist=mntr")
+    with back.start_apache(*SMALL_FILES):
         connected(client)
         assert tree(client) == expected
-        assert metric("zk_digest_mismatches_count") == "0"
+        assert back.query("mntr", "zk_digest_mismatches_count") == "0"
         client.stop()

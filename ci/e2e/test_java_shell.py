@@ -9,9 +9,9 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.testing import KazooTestCase
 
-JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-# The path is absolute because ci/server/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
-ZKCLI_SH = ["/usr/bin/java", "-cp", JARS, "org.apache.zookeeper.ZooKeeperMain"]
+from .java import JAVA, classpath
+
+ZKCLI_SH = [JAVA, "-cp", classpath("zookeeper", "slf4j-nop"), "org.apache.zookeeper.ZooKeeperMain"]
 
 LINES = """\
 printwatches off

@@ -13,7 +13,6 @@ import shutil
 import socket
 import struct
 import subprocess
-import tempfile
 import time
 
 import pytest
@@ -21,15 +20,14 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import CREATOR_ALL_ACL, make_acl
 
-from .conftest import TARGET
+from .ensemble import CLIENT, SPARE, TARGET, wait_until
+from .java import JAVA, QUICK_JVM, classpath
 
 pytestmark = pytest.mark.weekly
 
-KDC_PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 480
-PORT = KDC_PORT + 1
+KDC_PORT, PORT = SPARE + 1, CLIENT + 1
 ADDRESS = f"localhost:{PORT}"
-JARS = "/usr/share/java/zookeeper.jar"
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m"]
+JARS = classpath("zookeeper")
 ENCRYPTION_TYPES = [
     "aes128-cts-hmac-sha1-96",
     "aes256-cts-hmac-sha1-96",
@@ -56,39 +54,17 @@ def run(*command, **options):
     return done.stdout
 
 
-def wait_for(condition):
-    deadline = time.monotonic() + 120
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.05)
-    pytest.fail("timed out")
-
-
-@contextlib.contextmanager
-def running(command, log, is_ready, **options):
-    with open(log, "w") as output, subprocess.Popen(command, stdout=output, stderr=output, **options) as process:
-        try:
-            wait_for(lambda: process.poll() is not None or is_ready())
-            assert process.poll() is None, log.read_text()
-            yield
-        finally:
-            process.kill()
-
-
-def is_serving():
-    with socket.create_connection(("127.0.0.1", PORT), timeout=5) as connection:
-        connection.sendall(b"srvr")
-        return b"Mode:" in connection.makefile("rb").read()
+def is_kdc_listening():
+    with socket.socket() as connection:
+        return connection.connect_ex(("127.0.0.1", KDC_PORT)) == 0
 
 
 class Realms:
     """Two realms, of which the first trusts the second, and the files of their principals."""
 
-    def __init__(self, directory, encryption_type, monkeypatch):
-        self.dir, self.monkeypatch = directory, monkeypatch
-        self.log = directory / "server.log"
+    def __init__(self, ensemble, encryption_type, monkeypatch):
+        directory = ensemble.directory
+        self.ensemble, self.dir, self.monkeypatch = ensemble, directory, monkeypatch
         self.krb5_conf = directory / "krb5.conf"
         realms = "".join(f"{realm} = {{\n kdc = 127.0.0.1:{KDC_PORT}\n}}\n" for realm in (HOME, FOREIGN))
         self.krb5_conf.write_text(
@@ -135,28 +111,36 @@ class Realms:
         self.monkeypatch.setenv("KRB5CCNAME", f"FILE:{self.dir}/{secrets.token_hex(4)}")
         run("kinit", *options, "-kt", self.keytab(user), USERS[user])
 
-    def server(self, binary, *lines):
-        """Runs Gamekeeper, or Apache ZooKeeper if `binary` is None, with the same files and JVM flags."""
-        config = self.dir / "zoo.cfg"
+    def server(self, *lines, is_apache=False):
+        """Starts an empty server. Gamekeeper and Apache ZooKeeper get the same files and JVM flags."""
         provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
-        common = [f"dataDir={tempfile.mkdtemp(dir=self.dir)}", f"clientPort={PORT}", "clientPortAddress=127.0.0.1"]
-        config.write_text("\n".join([*common, "admin.enableServer=false", "jaasLoginRenew=3600000", provider, *lines]))
-        apache = [*JAVA, *self.flags(), "-cp", JARS, "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
-        command = [binary, config] if binary else [*apache, config]
-        return running(command, self.log, is_serving, env={**os.environ, "SERVER_JVMFLAGS": " ".join(self.flags())})
+        server = self.ensemble.add(name=f"server-{len(self.ensemble.servers)}")
+        server.configure([], ["jaasLoginRenew=3600000", provider, *lines])
+        if is_apache:
+            server.start_apache("-Xmx128m", *self.flags())
+        else:
+            server.start(["env", f"SERVER_JVMFLAGS={' '.join(self.flags())}"])
+        server.wait_until_serving()
+        return server
 
-    def rejections(self):
-        """The reasons that Gamekeeper has logged."""
-        events = map(json.loads, self.log.read_text().splitlines())
-        return [event["reason"] for event in events if event["message"] == "rejected a Kerberos token"]
+
+def rejections(server):
+    """The reasons that Gamekeeper has logged."""
+    events = map(json.loads, server.log().splitlines())
+    return [event["reason"] for event in events if event["message"] == "rejected a Kerberos token"]
 
 
 @pytest.fixture
-def realms(request, tmp_path, monkeypatch):
-    realms = Realms(tmp_path, getattr(request, "param", ENCRYPTION_TYPES[1]), monkeypatch)
-    command = ["krb5kdc", "-n", "-r", HOME, "-r", FOREIGN]
-    with running(command, tmp_path / "kdc.log", lambda: not socket.create_connection(("127.0.0.1", KDC_PORT)).close()):
-        yield realms
+def realms(request, ensemble, monkeypatch):
+    realms = Realms(ensemble, getattr(request, "param", ENCRYPTION_TYPES[1]), monkeypatch)
+    command, log = ["krb5kdc", "-n", "-r", HOME, "-r", FOREIGN], realms.dir / "kdc.log"
+    with open(log, "w") as output, subprocess.Popen(command, stdout=output, stderr=output) as kdc:
+        try:
+            wait_until(lambda: kdc.poll() is not None or is_kdc_listening(), "the KDC to listen")
+            assert kdc.poll() is None, log.read_text()
+            yield realms
+        finally:
+            kdc.kill()
 
 
 @pytest.fixture(scope="module")
@@ -194,7 +178,7 @@ def identities(realms, classes, users):
     realms.kinit("alice")
     with kazoo(sasl_options={"mechanism": "GSSAPI", "service": "zookeeper"}) as client:
         client.create("/private", acl=[make_acl("sasl", "hbase", all=True)])
-    java = run(*JAVA, *realms.flags(), "-cp", f"{classes}:{JARS}", "Identity", ADDRESS, *users)
+    java = run(JAVA, *QUICK_JVM, "-Xmx128m", *realms.flags(), "-cp", f"{classes}:{JARS}", "Identity", ADDRESS, *users)
     found = {"java": java.splitlines(), "kazoo": [], "c": []}
     for user in users:
         realms.kinit(user)
@@ -204,8 +188,8 @@ def identities(realms, classes, users):
 
 
 @pytest.mark.parametrize("realms", ENCRYPTION_TYPES, indirect=True)
-def test_every_client_authenticates_with_every_encryption_type(realms, classes, binary):
-    with realms.server(binary, "sessionRequireClientSASLAuth=true"):
+def test_every_client_authenticates_with_every_encryption_type(realms, classes):
+    with realms.server("sessionRequireClientSASLAuth=true"):
         found = identities(realms, classes, ["alice"])
     assert found == dict.fromkeys(found, [f"sasl:alice@{HOME} {NO_AUTH}"])
 
@@ -235,12 +219,12 @@ def test_every_client_authenticates_with_every_encryption_type(realms, classes, 
     ],
     ids=["default", "host", "host-and-realm", "substitutions", "separator"],
 )
-def test_identities_equal_those_from_apache(realms, classes, binary, lines, ids, readers):
+def test_identities_equal_those_from_apache(realms, classes, lines, ids, readers):
     expected = [f"sasl:{id} {0 if user in readers else NO_AUTH}" for user, id in zip(USERS, ids)]
-    for server in None, binary:
-        with realms.server(server, *lines):
+    for is_apache in True, False:
+        with realms.server(*lines, is_apache=is_apache):
             found = identities(realms, classes, list(USERS))
-        assert found == dict.fromkeys(found, expected), server or "Apache ZooKeeper"
+        assert found == dict.fromkeys(found, expected), "Apache ZooKeeper" if is_apache else "Gamekeeper"
 
 
 class Initiator:
@@ -293,8 +277,8 @@ def wait_until_fresh():
     time.sleep(2.1)
 
 
-def test_the_identity_comes_from_the_ticket_and_needs_the_last_token(realms, binary):
-    with realms.server(binary, REMOVE_HOST, REMOVE_REALM):
+def test_the_identity_comes_from_the_ticket_and_needs_the_last_token(realms):
+    with realms.server(REMOVE_HOST, REMOVE_REALM):
         realms.kinit("foreign")
         wait_until_fresh()
         initiator, session = Initiator(), Session()
@@ -305,27 +289,27 @@ def test_the_identity_comes_from_the_ticket_and_needs_the_last_token(realms, bin
         assert b"super" not in session.who_am_i()
 
 
-def test_a_recorded_exchange_is_rejected_even_after_a_restart(realms, binary):
+def test_a_recorded_exchange_is_rejected_even_after_a_restart(realms):
     realms.kinit("alice")
-    with realms.server(binary):
+    with realms.server() as server:
         wait_until_fresh()
         initiator, session = Initiator(), Session()
         assert [session.sasl(initiator.first), session.sasl(initiator.last())] == [0, 0]
         assert Session().sasl(initiator.first) == AUTH_FAILED
-        assert realms.rejections() == ["replayed Kerberos authenticator"]
-    with realms.server(binary):
+        assert rejections(server) == ["replayed Kerberos authenticator"]
+    with realms.server() as server:
         assert Session().sasl(initiator.first) is None
-        assert realms.rejections() == ["Kerberos authenticator older than the replay cache"]
+        assert rejections(server) == ["Kerberos authenticator older than the replay cache"]
         wait_until_fresh()
         assert Session().sasl(Initiator().first) == 0
 
 
-def test_corrupt_tokens_are_rejected(realms, binary):
+def test_corrupt_tokens_are_rejected(realms):
     def flipped(token, at):
         return token[:at] + bytes([token[at] ^ 1]) + token[at + 1 :]
 
     realms.kinit("alice")
-    with realms.server(binary):
+    with realms.server() as server:
         wait_until_fresh()
         initiator = Initiator()
         in_ticket, in_authenticator = flipped(initiator.first, 200), flipped(initiator.first, -20)
@@ -334,33 +318,33 @@ def test_corrupt_tokens_are_rejected(realms, binary):
         session = Session()
         assert [session.sasl(initiator.first), session.sasl(flipped(initiator.last(), -2))] == [0, AUTH_FAILED]
         corrupt, malformed = ["Kerberos integrity check failed"], ["malformed Kerberos token"]
-        assert realms.rejections() == 2 * corrupt + 3 * malformed + corrupt
+        assert rejections(server) == 2 * corrupt + 3 * malformed + corrupt
 
 
-def test_expired_tickets_and_old_authenticators_are_rejected(realms, binary):
+def test_expired_tickets_and_old_authenticators_are_rejected(realms):
     # Only the server reads this file.
     strict = realms.dir / "strict.conf"
     strict.write_text("[libdefaults]\nclockskew = 5\n")
-    with realms.server(binary, f"java.security.krb5.conf={strict}"):
+    with realms.server(f"java.security.krb5.conf={strict}") as server:
         realms.kinit("alice", "-l", "5s")
         expired = Initiator().first
         realms.kinit("alice")
         old = Initiator().first
         time.sleep(11)
         assert [Session().sasl(token) for token in (expired, old, Initiator().first)] == [AUTH_FAILED, AUTH_FAILED, 0]
-        assert realms.rejections() == ["expired Kerberos ticket", "Kerberos clock skew too great"]
+        assert rejections(server) == ["expired Kerberos ticket", "Kerberos clock skew too great"]
 
 
-def test_the_keytab_is_rotated_without_a_restart(realms, binary):
+def test_the_keytab_is_rotated_without_a_restart(realms):
     keytab, staged = realms.keytab("Server"), realms.keytab("staged")
 
     def install(content, message):
-        count = realms.log.read_text().count(message)
+        count = server.log().count(message)
         keytab.with_suffix(".new").write_bytes(content)
         keytab.with_suffix(".new").replace(keytab)
-        wait_for(lambda: realms.log.read_text().count(message) > count)
+        wait_until(lambda: server.log().count(message) > count, f"the server to log `{message}`")
 
-    with realms.server(binary):
+    with realms.server() as server:
         realms.kinit("alice")
         wait_until_fresh()
         old = [Initiator().first for _ in range(3)]
@@ -376,22 +360,21 @@ def test_the_keytab_is_rotated_without_a_restart(realms, binary):
         realms.admin(HOME, "ktremove", "-k", staged, SERVICE, "old")
         install(staged.read_bytes(), "reloaded the keytab")
         assert [Session().sasl(Initiator().first), Session().sasl(old[2])] == [0, AUTH_FAILED]
-        assert realms.rejections() == 2 * ["unknown Kerberos key version"]
+        assert rejections(server) == 2 * ["unknown Kerberos key version"]
 
 
-def test_password_users_can_be_super_users(tmp_path, binary):
+def test_password_users_can_be_super_users(ensemble, tmp_path):
     module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
     (tmp_path / "jaas.conf").write_text(f'Server {{ {module} user_super="old" user_admin="p" user_bob="p"; }};')
-    lines = [f"dataDir={tmp_path}", f"clientPort={PORT}", f"java.security.auth.login.config={tmp_path}/jaas.conf"]
+    lines = [f"java.security.auth.login.config={tmp_path}/jaas.conf"]
     lines += ["superUser=admin", "SASLAuthenticationProvider.superPassword=p"]
-    (tmp_path / "zoo.cfg").write_text("\n".join(lines))
+    ensemble.bootstrap(1, settings=lines)
 
     def user(name):
         return kazoo(sasl_options={"mechanism": "DIGEST-MD5", "username": name, "password": "p"})
 
-    with running([binary, tmp_path / "zoo.cfg"], tmp_path / "log", is_serving):
-        with user("bob") as bob, pytest.raises(NoAuthError):
-            bob.get(bob.create("/private", b"v", acl=[make_acl("sasl", "kafka", all=True)]))
-        for name in "super", "admin":
-            with user(name) as client:
-                assert client.get("/private")[0] == b"v"
+    with user("bob") as bob, pytest.raises(NoAuthError):
+        bob.get(bob.create("/private", b"v", acl=[make_acl("sasl", "kafka", all=True)]))
+    for name in "super", "admin":
+        with user(name) as client:
+            assert client.get("/private")[0] == b"v"

@@ -2,9 +2,8 @@
 visible effect should be a delayed response.
 
 Sixteen sessions on the two healthy servers write continuously. Then a replicated ClickHouse table
-receives inserts while the leader is killed. Needs kazoo, Debian's clickhouse-server and the loopback
-ports 24001 to 24034 and 24100 to 24102. The tests pass if no session lost its connection, every write was
-applied exactly once, and no wait exceeded PAUSES_MAX.
+receives inserts while the leader is killed. Needs kazoo and Debian's clickhouse-server. The tests pass if
+no session lost its connection, every write was applied exactly once, and no wait exceeded PAUSES_MAX.
 
 FAILOVERS (8) is the number of leaders that fail in each test.
 """
@@ -22,7 +21,7 @@ import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
 
-from .test_changes import PORT, Ensemble
+from .ensemble import SPARE
 
 pytestmark = pytest.mark.weekly
 
@@ -38,7 +37,7 @@ class Session:
     """A client that repeatedly sets one node and counts errors."""
 
     def __init__(self, server, path):
-        self.client = KazooClient(f"127.0.0.1:{PORT + 10 + server.number}", timeout=20)
+        self.client = KazooClient(server.address, timeout=20)
         self.lost, self.written, self.unknown, self.pause, self.ended = 0, 0, 0, 0.0, False
         self.client.start(timeout=60)
         self.client.add_listener(lambda _: setattr(self, "lost", self.lost + 1))
@@ -77,9 +76,8 @@ def lose_the_leader(ensemble, how, path):
     leader.process.send_signal(how)
     time.sleep(5)
     results = [session.end() for session in sessions]
-    leader.process.kill()
-    leader.process.wait()
-    ensemble.start([leader])
+    leader.kill()
+    leader.start().wait_until_ready()
     lost, unknown, repeated, pauses = zip(*results)
     print(
         f"{how.name:8} {sum(map(bool, lost))} sessions lost their connection, {sum(unknown)} writes "
@@ -89,22 +87,19 @@ def lose_the_leader(ensemble, how, path):
 
 
 def ask_clickhouse(query, data=b""):
-    url = f"http://127.0.0.1:{PORT + 100}/?" + urllib.parse.urlencode({"query": query})
+    url = f"http://127.0.0.1:{SPARE + 1}/?" + urllib.parse.urlencode({"query": query})
     with urllib.request.urlopen(url, data=data, timeout=60) as response:
         return response.read().decode().strip()
 
 
 def start_clickhouse(directory, ensemble):
     """Starts ClickHouse with the ensemble as its ZooKeeper, and the user accounts of its Debian package."""
-    nodes = "".join(
-        f"<node><host>127.0.0.1</host><port>{PORT + 10 + number}</port></node>"
-        for number in ensemble.servers
-    )
+    nodes = "".join(f"<node><host>{server.host}</host><port>{server.port}</port></node>" for server in ensemble.servers)
     users = "/etc/clickhouse-server/users.xml"
     config = directory / "config.xml"
     config.write_text(
-        f"""<yandex><http_port>{PORT + 100}</http_port><tcp_port>{PORT + 101}</tcp_port>
-        <interserver_http_port>{PORT + 102}</interserver_http_port><listen_host>127.0.0.1</listen_host>
+        f"""<yandex><http_port>{SPARE + 1}</http_port><tcp_port>{SPARE + 2}</tcp_port>
+        <interserver_http_port>{SPARE + 3}</interserver_http_port><listen_host>127.0.0.1</listen_host>
         <path>{directory}/data/</path><tmp_path>{directory}/tmp/</tmp_path><users_config>{users}</users_config>
         <user_files_path>{directory}/files/</user_files_path><format_schema_path>{directory}/schemas/</format_schema_path>
         <interserver_http_host>127.0.0.1</interserver_http_host><logger><level>warning</level></logger>
@@ -147,7 +142,7 @@ def insert_while_leaders_die(ensemble, rounds):
                     pass  # The loop retries the same insert, which ClickHouse deduplicates.
                 time.sleep(0.2)
             leader.process.wait()
-            ensemble.start([leader])
+            leader.start().wait_until_ready()
             last = time.monotonic()
         kept = int(ask_clickhouse("select uniqExact(k) from t"))
         print(f"ClickHouse {kept} of {written} inserts, {rounds} leaders killed, longest pause {pause:.2f} s")
@@ -157,17 +152,12 @@ def insert_while_leaders_die(ensemble, rounds):
         process.wait()
 
 
-@pytest.fixture
-def ensemble(binary):
-    ensemble = Ensemble(binary, 3, 0)
-    yield ensemble
-    ensemble.delete()
-
-
 @pytest.mark.parametrize("how", PAUSES_MAX, ids=lambda how: how.name)
 def test_failover_only_delays_responses(ensemble, how):
+    ensemble.bootstrap(3)
     assert all([lose_the_leader(ensemble, how, f"/{how.name}-{number}") for number in range(FAILOVERS)])
 
 
 def test_clickhouse_inserts_survive_failovers(ensemble):
+    ensemble.bootstrap(3)
     assert insert_while_leaders_die(ensemble, FAILOVERS)

@@ -1,6 +1,6 @@
 """Runs heavy but legitimate workloads that Apache ZooKeeper serves, and checks that no limit rejects them.
 
-Needs the ports of test_changes.py, a JDK, the jars of ZooKeeper and Curator, OpenSSL, and 4 GB of memory.
+Needs a JDK, the jars of ZooKeeper and Curator, OpenSSL, and 4 GB of memory.
 LOAD_PERCENT (100) scales the numbers of znodes, changes and watchers.
 """
 
@@ -21,26 +21,25 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from . import test_waits as wire
-from .test_changes import PORT, Server, member
-from .test_curator import JARS
-from .test_tls import openssl
-from .test_waits import frame, request, text
+from . import wire
+from .ensemble import wait_until
+from .java import CURATOR_JARS, JAVA, classpath
+from .slow_fsync import SlowFsync
+from .tls import openssl
+from .wire import (
+    BATCH, CREATE, HANG_GUARD, PING, Session, batches, deletes, digest, error_of, multi_read, read, request, text,
+)  # fmt: skip
 
 pytestmark = pytest.mark.weekly
 
 HERE = pathlib.Path(__file__).parent
 PERCENT = int(os.environ.get("LOAD_PERCENT", 100))
-# Seconds after which a wait counts as a hang.
-HANG_GUARD = 600
-JAVA = ["/usr/bin/java", "-cp", ":".join(f"/usr/share/java/{jar}.jar" for jar in JARS)]
+CURATOR = [JAVA, "-cp", classpath(*CURATOR_JARS)]
 DIGEST_MODULE = "org.apache.zookeeper.server.auth.DigestLoginModule required"
-CREATE, SASL, AUTH_FAILED = 1, 102, -115
-PING, SYNC = request(11, xid=-2), request(wire.SYNC, text("/"))
+SASL, AUTH_FAILED = 102, -115
+SYNC = request(wire.SYNC, text("/"))
 ROOT = "/services/production/eu-west-1/payments/instances"
-WATCH_ROOT = request(wire.ADD_WATCH, text(ROOT) + struct.pack(">i", 1))
-# The number of operations in a multi.
-BATCH = 1000
+WATCH_ROOT = wire.watch_recursively(ROOT)
 # The sizes of a ping's response, of getData's for an empty znode, and of a notification for a child of ROOT.
 PONG_BYTES, DATA_BYTES, EVENT_BYTES = 20, 92, 32 + len(ROOT) + 37
 
@@ -53,99 +52,14 @@ def instances(count):
     return [f"{ROOT}/{i:036}" for i in range(count)]
 
 
-def batches(items, size=BATCH):
-    return [items[at : at + size] for at in range(0, len(items), size)]
-
-
-def read(op, path):
-    return request(op, text(path) + b"\0")
-
-
-def multi_read(op, paths):
-    ops = b"".join(struct.pack(">i?i", op, False, -1) + text(path) + b"\0" for path in paths)
-    return request(wire.MULTI_READ, ops + wire.LAST_OP)
-
-
-def deletes(paths):
-    return wire.multi((wire.DELETE, text(path) + struct.pack(">i", -1)) for path in paths)
-
-
-def digest(credential):
-    return request(wire.AUTH, bytes(4) + text("digest") + text(credential), -4)
-
-
-def error_of(response):
-    return struct.unpack_from(">i", response, 12)[0]
-
-
-def port_of(server):
-    return PORT + 10 + server.number
-
-
-def metric(server, name):
-    return float(re.search(rf"^{re.escape(name)} (.*)", server.get("/metrics"), re.MULTILINE)[1])
-
-
-def log_of(server):
-    return (server.directory / "log").read_text()
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + HANG_GUARD
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
-class Session(wire.Connection):
-    def __init__(self, server, host=0, timeout_ms=40_000, resume=None):
-        """`host` selects the source address. `resume` is the `key` of an existing session."""
-        source = f"127.0.{host // 200}.{1 + host % 200}"
-        self.socket = socket.create_connection(("127.0.0.1", port_of(server)), HANG_GUARD, (source, 0))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connect = struct.pack(">iqi", 0, 0, timeout_ms) + (resume or bytes(8) + frame(bytes(16)))
-        self.key = bytes(self.ask(frame(connect))[8:36])
-
-    def call(self, *requests):
-        """Pipelines requests that must succeed, and returns the body of the last response."""
-        self.socket.sendall(b"".join(requests))
-        for _ in requests:
-            response = self.response()
-            assert error_of(response) == 0
-            assert response[16:20] != struct.pack(">i", -1), "a multi has failed"
-        return response[16:]
-
-    def populate(self, paths):
-        """Creates siblings and their ancestors."""
-        self.call(wire.creates(str(parent) for parent in pathlib.PurePosixPath(paths[0]).parents[-2::-1]))
-        for batch in batches(paths):
-            self.call(wire.creates(batch))
-
-    def call_each(self, requests, window=1):
-        for batch in batches(requests, window):
-            self.call(*batch)
-
-
 @pytest.fixture
-def start(binary, tmp_path):
-    """Yields a function that starts an ensemble, and returns its servers with the leader last."""
-    servers = []
+def start(ensemble):
+    """`Ensemble.bootstrap` with the tickTime of ZooKeeper's sample configuration."""
 
     def start(size, settings=(), prefix=()):
-        numbers = range(1, size + 1)
-        for number in numbers:
-            server = Server(tmp_path, number, binary)
-            server.configure([f"server.{member(n)}" for n in numbers if size > 1], ["tickTime=2000", *settings])
-            server.start(prefix)
-            servers.append(server)
-        for server in servers:
-            server.wait()
-        return sorted(servers, key=Server.leads)
+        return ensemble.bootstrap(size, settings=["tickTime=2000", *settings], prefix=prefix)
 
-    yield start
-    for server in servers:
-        server.process.kill()
-        server.process.wait()
+    return start
 
 
 # Pipelines and sizes
@@ -157,15 +71,14 @@ def start(binary, tmp_path):
     ids=["getData", "getChildren", "multiRead", "sync"],
 )
 def test_writes_between_reads_share_fsyncs(start, tmp_path, between):
-    shim, delay = tmp_path / "slow_fsync.so", tmp_path / "delay"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", shim, HERE / "slow_fsync.c"], check=True)
-    follower, _, _ = start(3, prefix=["env", f"LD_PRELOAD={shim}", f"FSYNC_DELAY_FILE={delay}"])
+    fsync = SlowFsync(tmp_path)
+    follower, _, _ = start(3, prefix=fsync.prefix)
     client = Session(follower)
     client.populate(["/a/b"])
-    delay.write_bytes(bytes(20))
-    before = metric(follower, "fsynctime_count")
+    fsync.delay(0.02)
+    before = follower.metric("fsynctime_count")
     client.call(*[between, wire.set_data("/a/b")] * 300)
-    assert metric(follower, "fsynctime_count") - before < 150
+    assert follower.metric("fsynctime_count") - before < 150
 
 
 def test_long_lists_are_served(start):
@@ -215,9 +128,9 @@ def test_exceeded_limits_are_logged_and_counted(start):
         ("acl_entries", "none"),
         ("request_size", "jute.maxbuffer"),
     ]:
-        wait_until(lambda limit=limit: limit in log_of(server))
-        assert re.search(f"{limit}.*{setting}", log_of(server))
-        assert metric(server, f'limit_exceeded_total{{limit="{limit}"}}') == 1
+        server.wait_until_logged(limit)
+        assert re.search(f"{limit}.*{setting}", server.log())
+        assert server.metric(f'limit_exceeded_total{{limit="{limit}"}}') == 1
 
 
 # Watches
@@ -266,7 +179,7 @@ def test_a_paused_watcher_keeps_its_events_and_its_latch(start):
     one, other, _ = start(3)
     writer, paths, multis = Session(one), instances(BATCH), scaled(300)
     writer.populate(paths)
-    command = [*JAVA, HERE / "LatchHolder.java", f"127.0.0.1:{port_of(other)}", ROOT, str(multis * BATCH)]
+    command = [*CURATOR, HERE / "LatchHolder.java", other.address, ROOT, str(multis * BATCH)]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as holder:
         try:
             assert holder.stdout.readline() == b"ready\n"
@@ -339,7 +252,7 @@ def test_a_session_restores_many_watches(start):
     client = Session(server, resume=Session(server).key)
     # The Java client sends packets of 128 KB.
     client.call_each([wire.set_watches(exist=batch) for batch in batches(paths, 2000)])
-    assert metric(server, "watch_count") == len(paths)
+    assert server.metric("watch_count") == len(paths)
 
 
 # Connections and authentication
@@ -353,7 +266,7 @@ def test_one_address_can_have_most_connections(start, max_cnxns, count):
     (server,) = start(1, settings, ["prlimit", "--nofile=4096"])
     with ThreadPoolExecutor(50) as pool:
         sessions = list(pool.map(lambda _: Session(server, timeout_ms=HANG_GUARD * 1000), range(count)))
-    assert metric(server, "num_alive_connections") == len(sessions)
+    assert server.metric("num_alive_connections") == len(sessions)
 
 
 def start_with_users(start, directory, passwords):
@@ -381,23 +294,23 @@ def begin_login(session, user, password):
 def test_an_outdated_password_does_not_lock_out_other_users(start, tmp_path):
     server, _ = start_with_users(start, tmp_path, {"old": "rotated", "app": "right"})
     outdated, neighbours = [Session(server) for _ in range(50)], [Session(server) for _ in range(4)]
-    while not metric(server, "auth_throttled_count"):
+    while not server.metric("auth_throttled_count"):
         session = Session(server)
         begin_login(session, "old", "outdated")
         assert error_of(session.response()) == AUTH_FAILED
-    before = metric(server, "auth_failed_count")
+    before = server.metric("auth_failed_count")
     for session in outdated:
         begin_login(session, "old", "outdated")
     for session in neighbours:
         begin_login(session, "app", "right")
     assert [error_of(session.response()) for session in neighbours] == [0] * 4
-    assert metric(server, "auth_failed_count") - before < len(outdated), "the neighbours were served last"
+    assert server.metric("auth_failed_count") - before < len(outdated), "the neighbours were served last"
 
 
 def test_the_java_client_logs_in_with_any_letters_in_its_password(start, tmp_path):
     passwords = {"plain": "secret", "latin": "gehäim£", "other": "secret€"}
     server, flags = start_with_users(start, tmp_path, passwords)
-    command = [*JAVA, *flags, HERE / "kerberos/Identity.java", f"localhost:{port_of(server)}", *passwords]
+    command = [*CURATOR, *flags, HERE / "kerberos/Identity.java", f"localhost:{server.port}", *passwords]
     assert re.findall(r"sasl:(\w+)", subprocess.check_output(command, text=True)) == list(passwords)
 
 
@@ -413,11 +326,14 @@ def test_a_trusted_client_certificate_cannot_join_the_ensemble(start, tmp_path):
     settings = [f"ssl.quorum.{store}.location={tmp_path}/{name}.pem" for store, name in stores.items()]
     intruder, _, leader = start(3, ["sslQuorum=true", *settings])
     intruder.stop()
-    config, logged = intruder.directory / "zoo.cfg", len(log_of(leader))
+    config, logged = intruder.config, len(leader.log())
     config.write_text(config.read_text().replace("member.pem", "app.pem"))
     intruder.start()
-    wait_until(lambda: re.search("rejected a peer.*certificate", log_of(leader)[logged:]) or intruder.get("/readyz"))
-    assert metric(leader, "learners") == 1
+    wait_until(
+        lambda: re.search("rejected a peer.*certificate", leader.log()[logged:]) or intruder.get("/readyz"),
+        "the leader to reject or admit the intruder",
+    )
+    assert leader.metric("learners") == 1
 
 
 def budget(mebibytes):
@@ -456,5 +372,4 @@ def test_reads_that_grow_after_a_write_has_overtaken_them_stay_within_the_memory
         time.sleep(0.001)
         reader.socket.sendall(wire.set_data("/other") + multi_read(wire.GET_DATA, ["/grows"] * 11) + wire.set_data("/other"))
         writer.response()
-    status = pathlib.Path(f"/proc/{server.process.pid}/status").read_text()
-    assert int(re.search(r"VmHWM:\s*(\d+)", status)[1]) < 200 << 10
+    assert server.peak_resident_bytes() < 200 << 20

@@ -10,27 +10,25 @@ import os
 import pathlib
 import re
 import struct
-import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kazoo.client import KazooClient
 
-from . import test_waits as wire
-from .test_changes import Server
-from .test_load import BATCH, CREATE, HERE, PING, ROOT, WATCH_ROOT, Session, error_of, metric, read
+from . import wire
+from .slow_fsync import SlowFsync
+from .wire import BATCH, CREATE, PING, Session, error_of, read
 
 pytestmark = pytest.mark.weekly
 
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
-IDS = (1, 2, 3)
-PORT = 23700
 LIMIT_BYTES = 256 << 20
 # Leaves space for socket buffers, which only cgroup v2 counts.
 PEAK_BYTES_MAX = LIMIT_BYTES * 7 // 8
 INVALID_ACL = -114
 CLIENTS, WRITES, ZNODES = 32, 512, 8
+ROOT = "/services/production/eu-west-1/payments/instances"
 LARGE = bytes(900_000)
 READ_LARGE = read(wire.GET_DATA, "/large")
 WRITE_LARGE = wire.set_data("/large", LARGE)
@@ -56,49 +54,36 @@ def create_cgroup(cleanup, name):
     return group
 
 
-def confine(cleanup, server):
-    """Returns a command prefix that runs a server in a new cgroup."""
-    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server}")
-    return ["sh", "-c", 'echo $$ > "$0" && exec "$@"', group / "cgroup.procs"]
-
-
-def start(cleanup, binary, root, server):
-    home = root / str(server)
-    home.mkdir(exist_ok=True)
-    (home / "myid").write_text(str(server))
-    lines = [f"server.{peer}=127.0.0.1:{PORT + 10 + peer}:{PORT + 20 + peer}" for peer in IDS]
-    lines += [f"dataDir={home}", f"clientPort={PORT + server}", "clientPortAddress=127.0.0.1"]
-    lines += ["maxSessionTimeout=300000", "admin.enableServer=false", "4lw.commands.whitelist=mntr"]
-    (home / "zoo.cfg").write_text("\n".join(lines))
-    command = [*confine(cleanup, server), binary, home / "zoo.cfg"]
-    with open(home / "log", "a") as log:
-        process = cleanup.enter_context(subprocess.Popen(command, stderr=log))
-    cleanup.callback(process.kill)
-    return process
+def start_confined(cleanup, server, prefix=()):
+    """Starts a server in a new cgroup. `cleanup` kills the server, and then removes the cgroup."""
+    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server.id}")
+    cleanup.enter_context(server.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', group / "cgroup.procs", *prefix]))
 
 
 def connect(cleanup, server):
     # The timeout is long, because kazoo disconnects if its ping waits behind many writes.
-    client = KazooClient(f"127.0.0.1:{PORT + server}", timeout=300)
+    client = KazooClient(server.address, timeout=300)
     client.start(timeout=60)
     cleanup.callback(client.stop)
     return client
 
 
 def check_memory(servers, bytes_max=PEAK_BYTES_MAX):
-    assert [server.poll() for server in servers] == [None] * len(servers)
-    statuses = [pathlib.Path(f"/proc/{server.pid}/status").read_text() for server in servers]
-    peaks = [int(re.search(r"VmHWM:\s*(\d+)", status)[1]) << 10 for status in statuses]
+    assert all(server.is_running() for server in servers)
+    peaks = [server.peak_resident_bytes() for server in servers]
     print("peak RSS, MiB:", [peak >> 20 for peak in peaks])
     assert max(peaks) < bytes_max
 
 
-@pytest.mark.parametrize("targets", [IDS, IDS[:1]], ids=["spread", "one_server"])
-def test_pipelined_large_writes_stay_within_the_limit(binary, tmp_path, targets):
+@pytest.mark.parametrize("targets", [3, 1], ids=["spread", "one_server"])
+def test_pipelined_large_writes_stay_within_the_limit(ensemble, targets):
+    settings = ["maxSessionTimeout=300000", "admin.enableServer=false", "4lw.commands.whitelist=mntr"]
+    servers = ensemble.create(3, settings=settings)
     value = os.urandom(1_000_000)
     with contextlib.ExitStack() as cleanup:
-        servers = [start(cleanup, binary, tmp_path, server) for server in IDS]
-        clients = [connect(cleanup, targets[number % len(targets)]) for number in range(CLIENTS)]
+        for server in servers:
+            start_confined(cleanup, server)
+        clients = [connect(cleanup, servers[number % targets]) for number in range(CLIENTS)]
         paths = [clients[0].create(f"/large{number}") for number in range(ZNODES)]
         results = [clients[number % CLIENTS].set_async(paths[number % ZNODES], value) for number in range(WRITES)]
         succeeded = sum(result.wait(300) and result.successful() for result in results)
@@ -106,12 +91,13 @@ def test_pipelined_large_writes_stay_within_the_limit(binary, tmp_path, targets)
         check_memory(servers)
         # Writes through other servers can leave a follower so far behind that it needs a snapshot, which disconnects
         # its clients.
-        assert succeeded >= WRITES // len(targets)
-        assert f"zk_memory_budget_bytes\t{96 << 20}\n" in connect(cleanup, 1).command(b"mntr")
+        assert succeeded >= WRITES // targets
+        assert f"zk_memory_budget_bytes\t{96 << 20}\n" in connect(cleanup, servers[0]).command(b"mntr")
 
     with contextlib.ExitStack() as cleanup:
-        servers = [start(cleanup, binary, tmp_path, server) for server in IDS]
-        for server in IDS:
+        for server in servers:
+            start_confined(cleanup, server)
+        for server in servers:
             client = connect(cleanup, server)
             assert sum(client.exists(path).version for path in paths) >= succeeded
         check_memory(servers)
@@ -124,25 +110,22 @@ def settings():
 
 
 @pytest.fixture
-def standalone(binary, tmp_path, settings):
+def fsync(tmp_path):
+    """The fsync delay of `standalone`."""
+    return SlowFsync(tmp_path)
+
+
+@pytest.fixture
+def standalone(ensemble, fsync, settings):
     """Yields a standalone server that has the znode /large, and checks its peak memory after the test."""
-    server = Server(tmp_path, 1, binary)
-    server.configure([], ["tickTime=2000", "maxClientCnxns=0", f"maxSessionTimeout={SESSION_MS}", *settings])
-    shim = tmp_path / "slow_fsync.so"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", shim, HERE / "slow_fsync.c"], check=True)
-    environment = ["env", f"LD_PRELOAD={shim}", f"FSYNC_DELAY_FILE={server.directory / 'delay'}"]
+    common = ["tickTime=2000", "maxClientCnxns=0", f"maxSessionTimeout={SESSION_MS}"]
+    (server,) = ensemble.create(1, settings=[*common, *settings])
     with contextlib.ExitStack() as cleanup:
-        server.start(confine(cleanup, server.number) + environment)
-        cleanup.callback(server.process.wait)
-        cleanup.callback(server.process.kill)
-        server.wait()
+        start_confined(cleanup, server, fsync.prefix)
+        server.wait_until_ready()
         Session(server).call(wire.creates(["/large"]), WRITE_LARGE)
         yield server
-        check_memory([server.process])
-
-
-def delay_fsyncs(server, milliseconds):
-    (server.directory / "delay").write_bytes(bytes(milliseconds))
+        check_memory([server])
 
 
 def open_session(server, host=0):
@@ -188,7 +171,7 @@ def test_a_watcher_60_000_events_behind_receives_them_all(standalone):
     writer = open_session(standalone)
     writer.populate(paths)
     watcher = open_session(standalone)
-    watcher.call(WATCH_ROOT)
+    watcher.call(wire.watch_recursively(ROOT))
     writer.call_each([wire.sets(paths)] * multis)
     for path in paths * multis:
         assert watcher.response().endswith(wire.text(path))
@@ -213,7 +196,7 @@ def test_huge_incomplete_requests_delay_no_other_host(standalone, op):
     writer = open_session(standalone, host=1)
     writer.call_each([wire.set_data("/large", bytes(5000)), wire.multi([(wire.SET_DATA, WRITE_LARGE[12:])])])
     # A writer that had to wait would have caused an eviction.
-    assert metric(standalone, "memory_requests_bytes") > 67_000_000
+    assert standalone.metric("memory_requests_bytes") > 67_000_000
 
 
 def test_dripped_lists_evict_no_reader(standalone):
@@ -239,7 +222,7 @@ def test_dripped_lists_evict_no_reader(standalone):
 
 
 @pytest.mark.parametrize("hosts", [1, 4], ids=["one_address", "four_addresses"])
-def test_unread_responses_and_watches_stop_no_pipeline_of_another_host(standalone, hosts):
+def test_unread_responses_and_watches_stop_no_pipeline_of_another_host(standalone, fsync, hosts):
     squatters = [open_session(standalone, host) for host in range(hosts)]
     for squatter in squatters:
         squatter.socket.settimeout(2)
@@ -248,21 +231,21 @@ def test_unread_responses_and_watches_stop_no_pipeline_of_another_host(standalon
     watcher = open_session(standalone)
     for number in range(10_000):
         watcher.ask(wire.request(wire.EXISTS, wire.text(f"/{number:03000}") + b"\1"))
-    assert metric(standalone, "watch_bytes") > 30_000_000
-    delay_fsyncs(standalone, 20)
-    before = metric(standalone, "fsynctime_count")
+    assert standalone.metric("watch_bytes") > 30_000_000
+    fsync.delay(0.02)
+    before = standalone.metric("fsynctime_count")
     open_session(standalone, hosts).call(*[wire.set_data("/large", bytes(5000))] * 400)
-    assert metric(standalone, "fsynctime_count") - before < 100
+    assert standalone.metric("fsynctime_count") - before < 100
 
 
 @pytest.mark.parametrize(("entries", "requests"), [(70_000, 2), (1000, 50)], ids=["too_long", "longest"])
-def test_pending_acls_stay_within_the_budget(standalone, entries, requests):
+def test_pending_acls_stay_within_the_budget(standalone, fsync, entries, requests):
     id_bytes = wire.text("x") + wire.text("y")
     acl = struct.pack(">i", entries) + b"".join(struct.pack(">i", perms) + id_bytes for perms in range(entries))
     create = wire.request(CREATE, wire.create_body("/a", acl=acl))
     writers = [open_session(standalone, number % 25) for number in range(50)]
     # The requests stay pending during the first fsync.
-    delay_fsyncs(standalone, 8000)
+    fsync.delay(8)
 
     def flood(writer):
         writer.socket.sendall(create * requests)
@@ -271,9 +254,9 @@ def test_pending_acls_stay_within_the_budget(standalone, entries, requests):
     with ThreadPoolExecutor(len(writers)) as executor:
         errors = executor.map(flood, writers)
         time.sleep(4)
-        delay_fsyncs(standalone, 0)
+        fsync.delay(0)
         assert set().union(*errors) == {INVALID_ACL}
-    check_memory([standalone.process], LIMIT_BYTES // 2)
+    check_memory([standalone], LIMIT_BYTES // 2)
 
 
 @pytest.mark.parametrize("sent_bytes", [4, 10_000, 800_000], ids=["header", "short_part", "long_part"])

@@ -3,78 +3,31 @@ must every session whose password Apache ZooKeeper can compute."""
 
 import os
 import subprocess
-import time
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 from kazoo.security import make_digest_acl
 
-JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-# The path is absolute because ci/server/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
-APACHE = [
-    "/usr/bin/java", "-Dzookeeper.snapCount=100", "-Dzookeeper.extendedTypesEnabled=true",
-    "-cp", JARS, "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-]  # fmt: skip
-GAMEKEEPER = [os.environ["GAMEKEEPER"]]
-PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 90
+from .ensemble import GAMEKEEPER
+from .znodes import connected, tree
 
-
-class Server:
-    def __init__(self, command, config):
-        self.process = subprocess.Popen([*command, str(config)], stderr=subprocess.DEVNULL)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
-
-
-def config(directory, name, more=""):
-    file = directory / f"{name}.cfg"
-    file.write_text(
-        f"dataDir={directory / name}\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n"
-        f"admin.enableServer=false\ntickTime=2000\n{more}"
-    )
-    return file
-
-
-def connected(client):
-    """Waits until the client has a session again."""
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            return client.exists("/")
-        except (ConnectionLoss, SessionExpiredError):
-            assert time.monotonic() < deadline
-            time.sleep(0.1)
-
-
-def tree(client, path="/"):
-    """Returns the path, data, Stat and ACL of every node, except the membership configuration."""
-    if path == "/zookeeper/config":
-        return []
-    nodes = [(path, client.get(path), client.get_acls(path)[0])]
-    for child in sorted(client.get_children(path)):
-        nodes += tree(client, f"{path.rstrip('/')}/{child}")
-    return nodes
+APACHE_FLAGS = ["-Dzookeeper.snapCount=100", "-Dzookeeper.extendedTypesEnabled=true"]
 
 
 @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
-def test_migration_round_trip_preserves_everything(tmp_path):
-    apache, new, back = (config(tmp_path, name) for name in ["apache", "new", "back"])
+def test_migration_round_trip_preserves_everything(ensemble):
+    # The servers run in turn, on the same port.
+    apache, new, back = (ensemble.add(name=name).configure([], ["tickTime=2000"]) for name in ["apache", "new", "back"])
     forever = {"max_tries": -1}
     identity = [("digest", "ann:owl")]
     # A starting Apache server may accept a connection and never respond. kazoo waits for the session
     # timeout divided by the number of hosts, so with one host the session would expire first.
-    hosts = [f"127.0.0.1:{PORT}"] * 5
+    hosts = [apache.address] * 5
     client, guarded, movable = (
         KazooClient(hosts, timeout=30, connection_retry=forever, auth_data=identity)
         for _ in range(3)
     )
-    with Server(APACHE, apache):
+    with apache.start_apache(*APACHE_FLAGS):
         client.start(timeout=60)
         session = client.client_id
         for number in range(300):
@@ -94,15 +47,16 @@ def test_migration_round_trip_preserves_everything(tmp_path):
             transaction.create("/both", b"1")
             transaction.delete("/many/n1")
         before = tree(client)
-    took = [*GAMEKEEPER, "import", new, "--from", tmp_path / "apache"]
+    took = [GAMEKEEPER, "import", new.config, "--from", apache.data]
     print(subprocess.run(took, check=True, stdout=subprocess.PIPE, text=True).stdout)
-    with Server(GAMEKEEPER, new):
+    with new.start():
         connected(client)
         assert client.client_id == session
         assert tree(client) == before
         guarded.start(timeout=60)
         secret = guarded.client_id
-    with Server(GAMEKEEPER, config(tmp_path, "new", "gamekeeper.sessionPasswords=computed\n")):
+    new.extend_config("gamekeeper.sessionPasswords=computed")
+    with new.start():
         movable.start(timeout=60)
         moved = movable.client_id
         # Wait for all sessions to reconnect before the export, because each reconnection logs a
@@ -111,9 +65,9 @@ def test_migration_round_trip_preserves_everything(tmp_path):
         for each in [client, guarded]:
             connected(each)
         assert guarded.client_id == secret
-        gave = [*GAMEKEEPER, "export", new, "--to", tmp_path / "back"]
+        gave = [GAMEKEEPER, "export", new.config, "--to", back.data]
         print(subprocess.run(gave, check=True, stdout=subprocess.PIPE, text=True).stdout)
-    with Server(APACHE, back):
+    with back.start_apache(*APACHE_FLAGS):
         for each in [client, guarded, movable]:
             connected(each)
         assert (client.client_id, movable.client_id) == (session, moved)

@@ -2,38 +2,29 @@
 
 import os
 import re
-import signal
-import subprocess
 
 import pytest
 from kazoo.client import KazooClient
 
-PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 60
 CALLS = "pwrite64,fdatasync,fsync,rename,unlink,sendto"
 # `12 fdatasync(14</d/log.1>) = 0`, possibly split in two by the calls of other threads.
 LINE = re.compile(r"(?P<thread>\d+) +(<\.\.\. )?(?P<call>\w+)( resumed>.*|\((?P<arguments>.*))")
 
 
 @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
-def test_responses_renames_and_deletions_wait_for_fsync(tmp_path):
-    config, trace = tmp_path / "zoo.cfg", tmp_path / "trace"
-    config.write_text(
-        f"dataDir={tmp_path}\nclientPort={PORT}\nclientPortAddress=127.0.0.1\nsnapCount=20\n"
-    )
-    strace = ["strace", "-f", "-y", "-s", "0", "-e", f"trace={CALLS}", "-o", trace]
-    server = subprocess.Popen(
-        [*strace, os.environ["GAMEKEEPER"], config], stderr=subprocess.DEVNULL, process_group=0
-    )
-    client = KazooClient(f"127.0.0.1:{PORT}")
+def test_responses_renames_and_deletions_wait_for_fsync(ensemble, tmp_path):
+    (server,) = ensemble.create(1, settings=["snapCount=20"])
+    trace = tmp_path / "trace"
+    server.start(["strace", "-D", "-f", "-y", "-s", "0", "-e", f"trace={CALLS}", "-o", trace])
+    client = KazooClient(server.address)
     client.start(timeout=60)
     # The interval between snapshots increases as the tree grows.
     for number in range(1000):
         client.create(f"/n{number}")
     client.stop()
-    os.killpg(server.pid, signal.SIGTERM)
-    server.wait()
+    server.stop()
 
-    directory = str(tmp_path / "gamekeeper")
+    directory = str(server.data / "gamekeeper")
     # Files with unsynced data, and kinds of files with unsynced directory entries.
     unsynced, syncing, responses, deleted = set(), {}, 0, 0
 

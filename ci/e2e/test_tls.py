@@ -11,83 +11,23 @@ from kazoo.exceptions import NoAuthError
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import CREATOR_ALL_ACL, Id
 
-GAMEKEEPER = os.environ["GAMEKEEPER"]
-PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 70
+from .ensemble import CLIENT, SECURE
+from .tls import certificate, create_ca, start_with_tls
+
 pytestmark = pytest.mark.skipif(
     os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite"
 )
 
 
-def openssl(directory, name, key, certificate, *options):
-    curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-    files = ["-subj", f"/O=An, Org/CN={name}", "-keyout", key, "-out", certificate]
-    subprocess.run(
-        ["openssl", "req", "-x509", *curve, *files, *options],
-        cwd=directory,
-        check=True,
-        stderr=subprocess.DEVNULL,
-    )
-
-
-def certificate(directory, name, signer):
-    """Writes NAME.pem: a key and a certificate signed by SIGNER."""
-    signed = ["-CA", f"{signer}.crt", "-CAkey", f"{signer}.key"]
-    says = ["-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1"]
-    openssl(directory, name, f"{name}.pem", "own", *signed, *says)
-    with open(directory / f"{name}.pem", "a") as keys:
-        keys.write((directory / "own").read_text())
-
-
-def create_ca(directory, name):
-    """Creates the CA NAME.crt and a certificate of the same name."""
-    openssl(directory, name, f"{name}.key", f"{name}.crt")
-    certificate(directory, name, name)
-
-
-@pytest.fixture
-def ensemble(tmp_path):
-    """Yields a function that starts a server, given its id and the name of its certificate."""
+@pytest.fixture(autouse=True)
+def certificate_authorities(tmp_path):
     create_ca(tmp_path, "good")
     create_ca(tmp_path, "bad")
-    started = []
-
-    def start(number, keys, others=(1, 2, 3), settings=()):
-        data = tmp_path / str(number)
-        data.mkdir(exist_ok=True)
-        (data / "myid").write_text(str(number))
-        members = [f"server.{n}=127.0.0.1:{PORT + n}:{PORT + n}" for n in others]
-        lines = [
-            f"dataDir={data}",
-            f"clientPort={PORT + 10 + number}",
-            f"secureClientPort={PORT + 20 + number}",
-            "clientPortAddress=127.0.0.1",
-            "secureClientPortAddress=127.0.0.1",
-            "tickTime=500",
-            "sslQuorum=true",
-            "client.portUnification=true",
-            "maxClientCnxns=0",
-            "admin.enableServer=true",
-            f"admin.serverPort={PORT + 3 + number}",
-            *members,
-        ]
-        for prefix in ("ssl.", "ssl.quorum."):
-            lines.append(f"{prefix}keyStore.location={tmp_path}/{keys}.pem")
-            lines.append(f"{prefix}trustStore.location={tmp_path}/good.crt")
-        config = tmp_path / f"{number}.cfg"
-        config.write_text("\n".join([*lines, *settings]))
-        with open(tmp_path / f"{number}.log", "w") as log:
-            started.append(subprocess.Popen([GAMEKEEPER, str(config)], stderr=log))
-        return started[-1]
-
-    yield start
-    for process in started:
-        process.kill()
-        process.wait()
 
 
 def client(directory, port, keys):
     return KazooClient(
-        f"127.0.0.1:{PORT + port}",
+        f"127.0.0.1:{port}",
         use_ssl=True,
         ca=str(directory / "good.crt"),
         certfile=str(directory / f"{keys}.pem"),
@@ -97,11 +37,11 @@ def client(directory, port, keys):
 
 
 def test_clients_and_servers_require_certificates(ensemble, tmp_path):
-    for number in (1, 2, 3):
-        ensemble(number, "good")
+    for server in ensemble.create(3):
+        start_with_tls(ensemble, server, "good")
     for number in (1, 2, 3):
         # The last connection uses the port that accepts both TLS and plaintext.
-        good = client(tmp_path, {1: 21, 2: 22, 3: 13}[number], "good")
+        good = client(tmp_path, (CLIENT if number == 3 else SECURE) + number, "good")
         good.start(timeout=30)
         good.create(f"/n{number}", b"x" * 500_000)
         assert good.get("/n1")[0] == b"x" * 500_000
@@ -114,7 +54,7 @@ def test_clients_and_servers_require_certificates(ensemble, tmp_path):
     )
 
     def ls(host):
-        zkcli = [os.environ["ZKCLI"], "-server", f"{host}:{PORT + 22}"]
+        zkcli = [os.environ["ZKCLI"], "-server", f"{host}:{SECURE + 2}"]
         done = subprocess.run(
             [*zkcli, "-client-configuration", shell, "ls", "/"], capture_output=True, text=True
         )
@@ -125,33 +65,28 @@ def test_clients_and_servers_require_certificates(ensemble, tmp_path):
     with open(shell, "a") as more:
         more.write("zookeeper.ssl.hostnameVerification=false\n")
     assert "n1, n2, n3" in ls("localhost")
-    stranger = client(tmp_path, 21, "bad")
+    stranger = client(tmp_path, SECURE + 1, "bad")
     with pytest.raises(KazooTimeoutError):
         stranger.start(timeout=2)
     stranger.stop()
 
 
-def test_a_running_ensemble_migrates_to_tls(ensemble, tmp_path):
+def test_a_running_ensemble_migrates_to_tls(ensemble):
     """Follows docs/operating/tls.md: every server restarts three times, and no session ends."""
     plain, both = ["sslQuorum=false"], ["portUnification=true"]
-    servers = {number: ensemble(number, "good", settings=plain) for number in (1, 2, 3)}
-    ports = {number: PORT + 10 + number for number in servers}
-    steady = KazooClient(
-        ",".join(f"127.0.0.1:{port}" for port in ports.values()),
-        timeout=20,
-        connection_retry={"max_tries": -1},
-    )
+    for server in ensemble.create(3):
+        start_with_tls(ensemble, server, "good", plain)
+    steady = KazooClient(ensemble.connect_string(), timeout=20, connection_retry={"max_tries": -1})
     steady.start(timeout=30)
     session = steady.client_id
     steady.create("/steady", ephemeral=True)
     for step, settings in enumerate([plain + both, both, []]):
-        for number in servers:
-            servers[number].terminate()
-            servers[number].wait()
-            servers[number] = ensemble(number, "good", settings=settings)
-            through = KazooClient(f"127.0.0.1:{ports[number]}", connection_retry={"max_tries": -1})
+        for server in ensemble.servers:
+            server.stop()
+            start_with_tls(ensemble, server, "good", settings)
+            through = KazooClient(server.address, connection_retry={"max_tries": -1})
             through.start(timeout=30)
-            through.create(f"/{step}-{number}")
+            through.create(f"/{step}-{server.id}")
             through.stop()
     steady.retry(steady.sync, "/")
     assert steady.retry(steady.exists, "/steady").ephemeralOwner == session[0]
@@ -161,12 +96,12 @@ def test_a_running_ensemble_migrates_to_tls(ensemble, tmp_path):
 
 def test_an_acl_can_name_the_subject_of_a_certificate(ensemble, tmp_path):
     root = r"CN=root,O=An\\, Org"  # as in a Java properties file
-    ensemble(1, "good", [], [f"X509AuthenticationProvider.superUser={root}"])
+    start_with_tls(ensemble, ensemble.add(), "good", [f"X509AuthenticationProvider.superUser={root}"])
     clients = {}
     for name in ("good", "other", "root"):
         if name != "good":
             certificate(tmp_path, name, "good")
-        clients[name] = client(tmp_path, 21, name)
+        clients[name] = client(tmp_path, SECURE + 1, name)
         clients[name].start(timeout=30)
     clients["good"].create("/auth", b"1", acl=CREATOR_ALL_ACL)
     acl = clients["good"].get_acls("/auth")[0]
@@ -180,14 +115,14 @@ def test_an_acl_can_name_the_subject_of_a_certificate(ensemble, tmp_path):
         each.stop()
 
 
-def test_a_server_without_a_valid_certificate_cannot_join(ensemble, tmp_path):
+def test_a_server_without_a_valid_certificate_cannot_join(ensemble):
     """Bootstrap needs all three voters, so no server may serve while one of them is rejected."""
-    for number, keys in [(1, "good"), (2, "good"), (3, "bad")]:
-        ensemble(number, keys)
+    for server, keys in zip(ensemble.create(3), ["good", "good", "bad"]):
+        start_with_tls(ensemble, server, keys)
     time.sleep(5)
     for number in (1, 2, 3):
-        with socket.create_connection(("127.0.0.1", PORT + 10 + number)) as connection:
+        with socket.create_connection(("127.0.0.1", CLIENT + number)) as connection:
             connection.sendall(b"srvr")
             assert b"not currently serving" in connection.recv(1000)
-    log = (tmp_path / "1.log").read_text().splitlines()
+    log = ensemble.servers[0].log().splitlines()
     assert any("cannot connect to a peer" in line and '"peer":"3"' in line for line in log)

@@ -10,7 +10,9 @@ import time
 import pytest
 from kazoo.client import KazooClient
 
-PLAIN, SECURE, ADMIN, METRICS = (int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + n for n in range(70, 74))
+from .ensemble import ADMIN, CLIENT, ELECTION, METRICS, QUORUM, SECURE
+
+PLAIN_PORT, SECURE_PORT, ADMIN_PORT, METRICS_PORT = CLIENT + 1, SECURE + 1, ADMIN + 1, METRICS + 1
 pytestmark = pytest.mark.skipif(
     os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite"
 )
@@ -23,10 +25,10 @@ def ec(bits):
 
 
 class Site:
-    """A directory with the CA `ca`, the certificate `server`, and a server process."""
+    """A server whose directory has the CA `ca` and the certificate `server`."""
 
-    def __init__(self, binary, path):
-        self.binary, self.path, self.process = binary, path, None
+    def __init__(self, server):
+        self.server, self.path = server, server.directory
         self.ca("ca")
         self.issue("server", extensions="subjectAltName=IP:127.0.0.1")
 
@@ -56,24 +58,16 @@ class Site:
     def start(self, *settings, keys="server.pem"):
         lines = [
             "dataDir=data",
-            f"clientPort={PLAIN}",
-            f"secureClientPort={SECURE}",
+            f"clientPort={PLAIN_PORT}",
+            f"secureClientPort={SECURE_PORT}",
             "4lw.commands.whitelist=ruok",
             f"ssl.keyStore.location={keys}",
             "ssl.trustStore.location=trust.pem",
         ]
-        (self.path / "zoo.cfg").write_text("\n".join([*lines, *settings]))
-        with open(self.path / "log", "w") as log:
-            self.process = subprocess.Popen([self.binary, "zoo.cfg"], cwd=self.path, stderr=log)
-        self.logs("ready for connections")
+        self.server.write_config([*lines, *settings])
+        self.server.start().wait_until_logged("ready for connections")
 
-    def logs(self, text):
-        deadline = time.monotonic() + 30
-        while text not in self.read("log"):
-            assert time.monotonic() < deadline and self.process.poll() is None, self.read("log")
-            time.sleep(0.02)
-
-    def connect(self, keys="server", port=SECURE, version=None, suites=None):
+    def connect(self, keys="server", port=SECURE_PORT, version=None, suites=None):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.load_verify_locations(self.path / "trust.pem")
@@ -99,12 +93,8 @@ def exchange(connect, request):
 
 
 @pytest.fixture
-def site(binary, tmp_path):
-    site = Site(binary, tmp_path)
-    yield site
-    if site.process:
-        site.process.kill()
-        site.process.wait()
+def site(ensemble):
+    return Site(ensemble.add())
 
 
 def test_certificates_that_java_accepts(site):
@@ -161,13 +151,13 @@ def test_rejected_certificate_is_explained(site, case):
         time.sleep(1)
     site.start()
     assert not site.accepts(name)
-    site.logs(reason)
+    site.server.wait_until_logged(reason)
 
 
 def test_only_enabled_protocols_are_negotiated(site):
     site.start("ssl.enabledProtocols=TLSv1.3")
     assert site.accepts(version=TLS_1_3) and not site.accepts(version=TLS_1_2)
-    site.logs("enabledProtocols")
+    site.server.wait_until_logged("enabledProtocols")
 
 
 def test_only_enabled_suites_are_negotiated_in_the_configured_order(site):
@@ -185,7 +175,7 @@ def test_client_certificate_must_name_the_client(site, resolves):
     other = site.issue("other", extensions="subjectAltName=IP:127.0.0.2")
     site.start("ssl.clientHostnameVerification=true", f"ssl.allowReverseDnsLookup={resolves}")
     assert not site.accepts(other)
-    site.logs("names 127.0.0.2")
+    site.server.wait_until_logged("names 127.0.0.2")
     assert site.accepts("server") and site.accepts(named) == resolves
 
 
@@ -202,22 +192,22 @@ def test_store_and_password_are_reloaded(site):
     site.start("ssl.keyStore.passwordPath=password", keys="keys.jks")
     export(site.issue("renewed"))
     assert presented() == "server"
-    site.logs("the password is wrong")
+    site.server.wait_until_logged("the password is wrong")
     (site.path / "password").write_text("renewed\n")
     assert presented() == "renewed"
 
 
 def test_secure_port_of_a_server_line_survives_a_reconfiguration(site):
-    line = f"server.1=127.0.0.1:{ADMIN}:{METRICS}:participant"
-    only_line = ["clientPort=", "secureClientPort=", f"{line};;{SECURE}", "standaloneEnabled=false"]
+    line = f"server.1=127.0.0.1:{QUORUM + 1}:{ELECTION + 1}:participant"
+    only_line = ["clientPort=", "secureClientPort=", f"{line};;{SECURE_PORT}", "standaloneEnabled=false"]
     site.start(*only_line, "reconfigEnabled=true", "skipACL=yes", "tickTime=100")
     own = str(site.path / "server.pem")
-    client = KazooClient(f"127.0.0.1:{SECURE}", use_ssl=True, certfile=own, keyfile=own, verify_certs=False)
+    client = KazooClient(f"127.0.0.1:{SECURE_PORT}", use_ssl=True, certfile=own, keyfile=own, verify_certs=False)
     client.start(timeout=30)
-    assert f"{line};;0.0.0.0:{SECURE}\n" in client.get("/zookeeper/config")[0].decode()
-    client.reconfig(joining=f"{line};{PLAIN};{SECURE}", leaving=None, new_members=None)
+    assert f"{line};;0.0.0.0:{SECURE_PORT}\n" in client.get("/zookeeper/config")[0].decode()
+    client.reconfig(joining=f"{line};{PLAIN_PORT};{SECURE_PORT}", leaving=None, new_members=None)
     client.stop()
-    site.logs("rewrote the server lines")
+    site.server.wait_until_logged("rewrote the server lines")
     assert site.accepts()
 
 
@@ -242,8 +232,8 @@ def http_clients(site, port):
 )
 def test_admin_server(site, settings, served):
     stores = ["ssl.quorum.keyStore.location=server.pem", "ssl.quorum.trustStore.location=trust.pem"]
-    site.start(f"admin.serverPort={ADMIN}", *stores, *settings)
-    assert http_clients(site, ADMIN) == served
+    site.start(f"admin.serverPort={ADMIN_PORT}", *stores, *settings)
+    assert http_clients(site, ADMIN_PORT) == served
 
 
 @pytest.mark.parametrize(
@@ -252,11 +242,11 @@ def test_admin_server(site, settings, served):
 def test_metrics_port(site, settings, served):
     settings = [
         "className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
-        f"httpsPort={METRICS}",
+        f"httpsPort={METRICS_PORT}",
         "ssl.keyStore.location=server.pem",
         "ssl.trustStore.location=trust.pem",
         *settings,
     ]
     site.start(*(f"metricsProvider.{setting}" for setting in settings))
-    assert http_clients(site, METRICS) == served
-    assert site.read("log").count("serving HTTP") == 1
+    assert http_clients(site, METRICS_PORT) == served
+    assert site.server.log().count("serving HTTP") == 1

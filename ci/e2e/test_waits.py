@@ -7,7 +7,7 @@ machine itself stalled does not count: see `Control`.
 
 The requests in PRODUCTS multiply sizes that a client chooses. For those, a latency is measured as the CPU
 time that the server spends during it, which other load on the machine hardly changes. It must be under
-200 ms, and there must be no election. Needs the loopback ports 25001 to 25203.
+200 ms, and there must be no election.
 
 WAITS_SECONDS (10) is the duration of each case.
 """
@@ -21,18 +21,21 @@ import pathlib
 import queue
 import random
 import selectors
-import socket
 import struct
-import subprocess
 import tempfile
 import threading
 import time
 
 import pytest
 
+from .ensemble import Ensemble
+from .wire import (
+    ADD_WATCH, AUTH, CLOSE, COUNT, DELETE, EXISTS, GET_CHILDREN, GET_DATA, SET_WATCHES, SET_WATCHES2, SYNC,
+    Connection, acl_of, create_body, creates, reads, request, set_data, set_watches, sets, text, texts,
+)  # fmt: skip
+
 pytestmark = pytest.mark.weekly
 
-PORT = 25000
 SECONDS = int(os.environ.get("WAITS_SECONDS", 10))
 WAIT_MS_MAX = 100
 # These requests are atomic, so the server cannot spread them over several steps.
@@ -41,72 +44,6 @@ ONE_STEP = {"multi of creates", "creates below 1 MB", "ephemerals and closes", "
 CPU_MS_MAX = 200
 # A control that takes this long has met a stall of the machine or its disk.
 STALL_SECONDS_MIN = 0.03
-DELETE, ADD_WATCH, SET_WATCHES2 = 2, 106, 105
-EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, SYNC = 3, 4, 5, 8, 9
-MULTI, MULTI_READ, AUTH, SET_WATCHES, COUNT, CLOSE = 14, 22, 100, 101, 104, -11
-OPEN_ACL = struct.pack(">iii5si6s", 1, 31, 5, b"world", 6, b"anyone")
-LAST_OP = struct.pack(">i?i", -1, True, -1)
-
-
-def text(value):
-    return frame(value.encode())
-
-
-def texts(values):
-    return struct.pack(">i", len(values)) + b"".join(map(text, values))
-
-
-def frame(body):
-    return struct.pack(">i", len(body)) + body
-
-
-def request(op, body=b"", xid=1):
-    return frame(struct.pack(">ii", xid, op) + body)
-
-
-def create_body(path, ephemeral=False, acl=OPEN_ACL):
-    return text(path) + struct.pack(">i", 0) + acl + struct.pack(">i", ephemeral)
-
-
-def set_data(path, data=b""):
-    return request(SET_DATA, text(path) + struct.pack(">i", len(data)) + data + struct.pack(">i", -1))
-
-
-def creates(paths, ephemeral=False):
-    op = struct.pack(">i?i", 1, False, -1)
-    return request(MULTI, b"".join(op + create_body(path, ephemeral) for path in paths) + LAST_OP)
-
-
-def reads(kind, path, count):
-    op = struct.pack(">i?i", kind, False, -1) + text(path) + b"\0"
-    return request(MULTI_READ, op * count + LAST_OP)
-
-
-def set_watches(data=(), exist=()):
-    return request(SET_WATCHES, struct.pack(">q", 0) + texts(data) + texts(exist) + texts([]), -8)
-
-
-class Connection:
-    def __init__(self, port, source="127.0.0.1"):
-        self.socket = socket.create_connection(("127.0.0.1", port), source_address=(source, 0))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.ask(frame(struct.pack(">iqiqi", 0, 0, 30000, 0, 16) + bytes(16)))
-
-    def read(self, count):
-        data = bytearray()
-        while len(data) < count:
-            more = self.socket.recv(count - len(data))
-            if not more:
-                raise EOFError
-            data += more
-        return data
-
-    def response(self):
-        return self.read(struct.unpack(">i", self.read(4))[0])
-
-    def ask(self, frames):
-        self.socket.sendall(frames)
-        return self.response()
 
 
 def many(name, count=70000):
@@ -167,20 +104,6 @@ KINDS = {
     "sync": pipelined(lambda: [request(SYNC, text("/")) * 10000]),
     "auth": pipelined(lambda: [request(AUTH, struct.pack(">i", 0) + text("digest") + text("u:" + "x" * 4000), -4)]),
 }
-
-
-def acl_of(entries):
-    return struct.pack(">i", len(entries)) + b"".join(
-        struct.pack(">i", perms) + text(scheme) + text(name) for perms, scheme, name in entries
-    )
-
-
-def multi(ops):
-    return request(MULTI, b"".join(struct.pack(">i?i", op, False, -1) + body for op, body in ops) + LAST_OP)
-
-
-def sets(paths):
-    return multi((SET_DATA, text(path) + struct.pack(">ii", 0, -1)) for path in paths)
 
 
 def connections(port, count):
@@ -405,45 +328,17 @@ def wait_longest(port, writes, server_pid, result):
     result.put(longest * 1000)
 
 
-def memory_mb(server):
-    return int(pathlib.Path(f"/proc/{server.pid}/statm").read_text().split()[1]) * 4096 // 1_000_000
-
-
-def role(number):
-    try:
-        with socket.create_connection(("127.0.0.1", PORT + number), 1) as word:
-            word.sendall(b"srvr")
-            return word.recv(1000).decode().partition("Mode: ")[2].partition("\n")[0]
-    except OSError:
-        return ""
-
-
-def start(binary, directory, size):
-    numbers = range(1, size + 1)
-    members = [f"server.{n}=127.0.0.1:{PORT + 100 + n}:{PORT + 200 + n};{PORT + n}" for n in numbers]
-    servers = []
-    for number in numbers:
-        data = pathlib.Path(directory, str(number))
-        data.mkdir()
-        (data / "myid").write_text(str(number))
-        lines = [f"dataDir={data}", "tickTime=2000", f"clientPort={PORT + 1}", "clientPortAddress=127.0.0.1"]
-        (data / "zoo.cfg").write_text("\n".join(lines + members * (size > 1)))
-        with open(data / "log", "w") as log:
-            servers.append(subprocess.Popen([binary, data / "zoo.cfg"], stderr=log))
-    while not all(map(role, numbers)):
-        time.sleep(0.1)
-    return servers, next(PORT + n for n in numbers if role(n) in ("leader", "standalone"))
-
-
-def measure(binary, size, kind, attack, is_cpu_time=False):
-    with tempfile.TemporaryDirectory() as directory:
-        servers, port = start(binary, directory, size)
+def measure(size, kind, attack, is_cpu_time=False):
+    # The cases write too much data for `tmp_path`, which pytest keeps.
+    with tempfile.TemporaryDirectory() as directory, Ensemble(directory) as ensemble:
+        *_, leader = ensemble.bootstrap(size, settings=["tickTime=2000"])
+        port = leader.port
         prepared = Connection(port)
         prepared.ask(request(1, create_body("/big")))
         for i in range(10):
             prepared.ask(creates(many(f"big/{i}", 5000)))
         epoch = prepared.ask(set_data("/"))[4:8]
-        server_pid = servers[port - PORT - 1].pid if is_cpu_time else None
+        server_pid = leader.process.pid if is_cpu_time else None
         result, processes = multiprocessing.Queue(), []
         for writes in (False, True):
             wait = (port, writes, server_pid, result)
@@ -455,27 +350,25 @@ def measure(binary, size, kind, attack, is_cpu_time=False):
         try:
             while len(waits) < 2:
                 assert not any(process.exitcode for process in processes[:2]), "a client lost its connection"
-                memory = max([memory, *map(memory_mb, servers)])
+                memory = max(memory, *(server.resident_bytes() // 1_000_000 for server in ensemble.servers))
                 with contextlib.suppress(queue.Empty):
                     waits.append(result.get(timeout=0.05))
             assert processes[2].is_alive() or not is_cpu_time, "the attack has failed"
             assert Connection(port).ask(set_data("/"))[4:8] == epoch, "there was an election"
         finally:
-            for process in (*processes, *servers):
+            for process in processes:
                 process.kill()
-            for server in servers:
-                server.wait()
         print(f"servers: {size}  {kind:32} max latency: {max(waits):5.0f} ms, memory: {memory} MB", flush=True)
         return max(waits)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_latency_is_bounded(binary, size, kind):
-    assert measure(binary, size, kind, KINDS[kind]) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
+def test_latency_is_bounded(size, kind):
+    assert measure(size, kind, KINDS[kind]) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
 
 
 @pytest.mark.parametrize("attack", PRODUCTS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_requests_with_multiplicative_cost_do_not_stall_a_server(binary, size, attack):
-    assert measure(binary, size, attack.__name__, attack, is_cpu_time=True) < CPU_MS_MAX
+def test_requests_with_multiplicative_cost_do_not_stall_a_server(size, attack):
+    assert measure(size, attack.__name__, attack, is_cpu_time=True) < CPU_MS_MAX
