@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154 # ci/weekly.sh sets the variables
 # The parts of the weekly run that test what users install. ci/weekly.sh sources this file.
 
 # COMMAND…: runs a command that needs one of the tools of ci/steps/install-tools.sh.

@@ -24,7 +24,7 @@
 #
 # Exit code: the worst exit code of zkcheck.
 set -u
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../.." || exit 2
 seconds=${1:-60} seed=${2:-1}
 workload=${WORKLOAD:-mix,register,lock,sessions,watches,multi}
 jar=${ZOOKEEPER_JAR:-/usr/share/java/zookeeper.jar}
@@ -81,17 +81,18 @@ done
 
 hosts=127.0.0.1:22181,127.0.0.1:22182,127.0.0.1:22183
 proxied=127.0.0.1:32181,127.0.0.1:32182,127.0.0.1:32183
-"$bin/zkcli" proxy --out "$keep/proxy.jsonl" ${EXCLUSIVE---exclusive} --tick-ms 500 --sync-limit 5 \
+exclusive=${EXCLUSIVE-yes}
+"$bin/zkcli" proxy --out "$keep/proxy.jsonl" ${exclusive:+--exclusive} --tick-ms 500 --sync-limit 5 \
   --listen 127.0.0.1:32181=127.0.0.1:22181 --listen 127.0.0.1:32182=127.0.0.1:22182 \
   --listen 127.0.0.1:32183=127.0.0.1:22183 > "$keep/proxy.out" 2>&1 &
-proxy=$!; pids+=($proxy)
+proxy=$!; pids+=("$proxy")
 for _ in $(seq 30); do grep -q 32183 "$keep/proxy.out" && break; sleep 1; done
 grep -q 32183 "$keep/proxy.out" || { cat "$keep/proxy.out"; exit 2; }
 
 "$bin/zkcli" record --hosts $hosts --out "$keep/record.jsonl" --seconds "$seconds" --seed "$seed" \
-  --workload "$workload" --tick-ms 500 --sync-limit 5 & straight=$!; pids+=($straight)
+  --workload "$workload" --tick-ms 500 --sync-limit 5 & straight=$!; pids+=("$straight")
 "$bin/zkcli" record --hosts $proxied --out "$keep/behind.jsonl" --seconds "$seconds" --seed "$((seed + 1))" \
-  --clients 2 --workload mix,register,lock,sessions,watches,multi --tick-ms 500 --sync-limit 5 & behind=$!; pids+=($behind)
+  --clients 2 --workload mix,register,lock,sessions,watches,multi --tick-ms 500 --sync-limit 5 & behind=$!; pids+=("$behind")
 
 RANDOM=$seed
 end=$((SECONDS + seconds - 8)) round=0
@@ -106,7 +107,7 @@ while [ "${ROUNDS:-99}" -gt $round ] && [ $SECONDS -lt $end ]; do
   for n in $victims; do wait "${server[$n]}" 2> /dev/null; done
   echo "$SECONDS s: killed server $victims"
   [ -n "${SERVER:-}" ] || sleep $((1 + RANDOM % 3))
-  for n in $victims; do boot $n; done
+  for n in $victims; do boot "$n"; done
   round=$((round + 1))
 done
 wait $straight || exit 2

@@ -34,9 +34,11 @@ for ((seed = first; seed < first + seeds; seed++)); do
   done
   java -Xmx256m -Dzookeeper.extendedTypesEnabled=true -cp "$jars/*" \
     org.apache.zookeeper.server.quorum.QuorumPeerMain "$work/20490.cfg" > "$work/log" 2>&1 &
+  apache=$!
   "$target/release/gamekeeper" "$work/20491.cfg" 2> /dev/null &
+  gamekeeper=$!
   printf 'seed %s: ' "$seed"
   "$target/release/examples/compare" 127.0.0.1:20490 127.0.0.1:20491 "$seed" "$requests"
-  kill $(jobs -p)
+  kill "$apache" "$gamekeeper"
   wait 2> /dev/null || :
 done

@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154 # ci/weekly.sh sets the variables
 # The parts of the weekly run that test the server outside the simulator. ci/weekly.sh sources this file.
 
 # [PACKAGE…]: installs Apache ZooKeeper's server and Java client, and these packages. The tests need a

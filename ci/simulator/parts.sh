@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154 # ci/weekly.sh sets the variables
 # The parts of the weekly run that test `sim` and its checkers. ci/weekly.sh sources this file.
 
 # OFFSET COUNT MINIMUM: prints a range of SCALE percent of COUNT seeds, at this offset among today's seeds.

@@ -1,10 +1,16 @@
 #!/usr/bin/env bash
 # Builds the book, and checks the links in the documentation, the GitHub workflows, the Helm chart,
-# the runbooks, the packaging scripts, and the licences and sources of the dependencies. Compiles nothing.
+# the runbooks, all shell scripts, and the licences and sources of the dependencies. Compiles nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
 PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
+
+# Prints the tracked files that have the suffix or the shebang of a shell script.
+list_shell_scripts() {
+    git ls-files '*.sh' '*.bash'
+    git grep -InE '^#!.*[/ ](ba|da)?sh( |$)' | sed -n 's/:1:#!.*//p'
+}
 
 mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
@@ -15,9 +21,7 @@ diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" |
     echo "repository.sh: each part of ci/weekly.sh (<) must be in exactly one job of .github/workflows/weekly.yml (>)" >&2
     exit 1
 }
-shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
-shellcheck ci/{nightly,weekly,clean-root,steps/commit-before}.sh ci/*/parts.sh exec/ci/parts.sh
-shellcheck exec/packaging/sim-ci .github/actions/sweep/action.sh ci/packages/*.sh exec/ci/{job,packages,tutorial}.sh
+list_shell_scripts | sort -u | xargs -d '\n' shellcheck
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null

@@ -29,7 +29,7 @@ as_user() { HOME=$out setpriv --reuid 65534 --regid 65534 --clear-groups "$@"; }
 expect() {
     local code=0
     as_user sim-exec "${@:3}" >"$out/output" 2>&1 || code=$?
-    [ $code = "$1" ] && grep -q "$2" "$out/output" || fail "\`sim-exec ${*:3}\` exited with $code; expected $1 and \`$2\`"
+    { [ $code = "$1" ] && grep -q "$2" "$out/output"; } || fail "\`sim-exec ${*:3}\` exited with $code; expected $1 and \`$2\`"
 }
 
 # CODE TEXT NAME FLAG...: runs one seed of compose/NAME.yaml, and keeps its run directory in `run`.
@@ -55,6 +55,7 @@ build_images() {
 }
 
 check_container() {
+    # shellcheck disable=SC2016 # the dollar signs must reach the container
     PASSWORD='pa$$word' simulate 0 '^set-up  *init$' container --intensity 0
     grep -q 'ok: ulimit' run/trace.log || fail "the probes have not run"
 }
@@ -116,7 +117,8 @@ check_debugger() {
     MODE=sync simulate 0 '^verdict  *valid' counter --intensity 0
     expect 0 'fingerprint .* matches' debug run --machine counter --process counter --at 5 -- -nx -batch \
         -ex 'break increment' -ex continue -ex backtrace -ex delete -ex 'watch counter' -ex reverse-continue
-    grep -q 'in serve (' output && grep -q 'Old value' output || fail "gdb has shown no stack, or has not run backwards"
+    grep -q 'in serve (' output || fail "gdb has shown no stack"
+    grep -q 'Old value' output || fail "gdb has not run backwards"
 }
 
 # compose-example.sh finds the bug, with images from Docker. This case has new seeds, and images from buildah.

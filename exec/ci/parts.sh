@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154 # ci/weekly.sh sets the variables
 # The parts of the weekly run that test `sim-exec`. ci/weekly.sh sources this file.
 # On third-party programs, a `step` has fixed seeds unless it only checks determinism. New seeds are a `survey`.
 

@@ -22,9 +22,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # PACKAGE=VERSION…: installs from conda-forge.
+# shellcheck disable=SC2329 # servers/*/install.sh call it
 conda() { micromamba create --quiet --yes --prefix "$PWD/root" --override-channels --channel conda-forge "$@"; }
 
 # PACKAGE…: unpacks Debian packages, and those of their dependencies that this machine lacks.
+# shellcheck disable=SC2329 # servers/*/install.sh call it
 debs() {
     local missing file
     apt-cache show "$@" >/dev/null 2>&1 || apt-get -qq update

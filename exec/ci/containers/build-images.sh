@@ -54,7 +54,7 @@ save() {
     builder push --quiet "$1" "docker-archive:$out/$1.tar:$1:latest"
 }
 
-# shellcheck disable=SC2016
+# shellcheck disable=SC2016 # apt-get expands the format
 mirror=${MIRROR:-$(apt-get indextargets --no-release-info --format '$(REPO_URI)' | grep -E '/debian/$' | sed -n 1p)}
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >sources.list
 touch status

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks what entry points expect of a container. Runs as process 1 of the image `case-debian`.
-# shellcheck disable=SC2016
+# shellcheck disable=SC2016 # `check` evaluates the quoted scripts
 failed=0
 
 # NAME SCRIPT

@@ -78,7 +78,9 @@ check_recorded_date() {
 }
 
 prepare
-for name in ${*:-$(basename --suffix .yaml cases/*.yaml)}; do
+names=("$@")
+[ $# != 0 ] || mapfile -t names < <(basename --suffix .yaml cases/*.yaml)
+for name in "${names[@]}"; do
     compare "$name"
 done
 check_merging

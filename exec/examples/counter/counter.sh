@@ -1,3 +1,4 @@
+#!/bin/sh
 # Keeps a counter in a file, and prints each read and write. With --sync, it syncs what it writes.
 # After an I/O error it exits, and the simulator restarts it.
 set -e

@@ -2,6 +2,7 @@
 # Usage: operator.sh STEP [ARGUMENT…]
 # The steps of the procedures in docs/OPERATING.md, MIGRATING.md and UPGRADING.md. Each can be repeated
 # after an interruption. A step runs `sync` only for its own changes, never for those of `gamekeeper`.
+# shellcheck disable=SC1091 # earlier steps write the sourced files
 set -eu
 
 # TYPE MESSAGE COMMAND…
@@ -107,7 +108,7 @@ restore() {
 thaw() {
     . /tmp/mark
     value=$(read_latest "$SIM_SERVERS" 'get /counter')
-    assert always "the ensemble continues from the chosen state" [ "$value" = "$mark" ]
+    assert always "the ensemble continues from the chosen state" [ "$value" = "${mark?}" ]
     permit cdrwa
 }
 
@@ -127,7 +128,7 @@ plan_move() {
 
 copy_files() {
     . /tmp/move
-    if [ "$new_data" != "$data" ]; then
+    if [ "${new_data?}" != "$data" ]; then
         mkdir -p "$new_data"
         cp -r "$data/myid" "$data/gamekeeper" "$new_data"
     else
@@ -140,7 +141,7 @@ copy_files() {
 
 switch_directories() {
     . /tmp/move
-    if [ "$new_data" != "$data" ]; then
+    if [ "${new_data?}" != "$data" ]; then
         rm -rf "$data"
     else
         (cd "$log/gamekeeper" && rm -f log.* mark log-id*)
@@ -181,6 +182,7 @@ install_zookeeper_data() {
 
 # Prints the number of fence files.
 fences() {
+    # shellcheck disable=SC2046 # each path is one word
     set -- $(find data /wal -name 'log.7ffffffffffffff*' ! -name '*.tmp')
     echo $#
 }

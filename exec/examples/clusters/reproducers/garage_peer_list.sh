@@ -16,7 +16,7 @@ start() {
     for n in 1 2 3; do until garage -c $n.toml status &>/dev/null; do sleep 1; done; done
 }
 stop() {
-    # shellcheck disable=SC2046
+    # shellcheck disable=SC2046 # each process id is one word
     kill -9 $(jobs -p) || true
     wait
 } 2>/dev/null

@@ -1,4 +1,5 @@
 
+# shellcheck shell=sh disable=SC2154 # sim-exec export defines the variables above this line
 state=$(cd "$(dirname "$0")" && pwd)
 root=$(realpath "$(mktemp -d)")
 case $root in *[!A-Za-z0-9_./-]*) echo "set TMPDIR to a path without special characters" >&2; exit 2 ;; esac
@@ -37,7 +38,7 @@ done
 cp -a "${SYSTEM_DIR:-$state/../system}/." "$root/.system"
 ln -s "$checkout" "$root/.checkout"
 mkdir -p "$root$directory"
-cd "$root$directory"
+cd "$root$directory" || exit
 for file in "$state"/../copy/* "$state"/../copy/.[!.]*; do
     [ ! -e "$file" ] || [ -e "${file##*/}" ] || [ -L "${file##*/}" ] || cp -a "$file" .
 done
