@@ -26,6 +26,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: Swatinem/rust-cache@v2
       - run: .ci/run
       - uses: actions/upload-artifact@v7
         if: failure()
@@ -45,6 +46,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.runner }}
       - run: |
           source ci/steps/test-profile.sh
           cargo run --locked --profile test --bin sim -- sweep --seeds 0..50 --out results
@@ -71,5 +75,6 @@ jobs:
         with:
           pattern: results-*
       - run: rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked --bin sim -- diff results-ubuntu-24.04 results-ubuntu-24.04-arm
       - run: cargo run --locked --bin sim -- diff results-ubuntu-24.04 results-macos-15

@@ -27,6 +27,7 @@ jobs:
         with:
           fetch-depth: 0
       - run: rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
       - run: ci/nightly.sh build --shards 4 ${BUDGET:+--budget "$BUDGET"}
       - uses: actions/upload-artifact@v7
         if: always()
@@ -54,6 +55,10 @@ jobs:
           path: runs/nightly/build
       - run: rustup default 1.95
         if: matrix.job == 'regressions' || matrix.job == 'store' || matrix.job == 'benchmark'
+      - uses: Swatinem/rust-cache@v2
+        if: matrix.job == 'regressions' || matrix.job == 'store' || matrix.job == 'benchmark'
+        with:
+          key: ${{ matrix.job }}
       # The timeout leaves time for the upload within a job's limit of six hours.
       - run: chmod +x runs/nightly/build/sim && ci/nightly.sh ${{ matrix.job }}
         timeout-minutes: 330

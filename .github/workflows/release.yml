@@ -25,6 +25,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95 && rustup component add llvm-tools
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: release-${{ matrix.architecture }}
       - run: packaging/release.sh check train build archive deb
       - run: sudo ci/packages/server.sh target/artifacts/*.deb
       - run: sudo ci/packages/server.sh target/artifacts/*.tar.gz
@@ -44,6 +47,7 @@ jobs:
       - uses: actions/checkout@v6
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: Swatinem/rust-cache@v2
       - run: packaging/release.sh check harness
       - run: ci/steps/install-packages.sh redis-server python3-redis
       - run: exec/ci/packages.sh target/artifacts

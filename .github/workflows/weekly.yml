@@ -1,5 +1,5 @@
-# Runs every part of ci/weekly.sh, weekly or when started manually. Each job uploads its logs and
-# failing runs, and the last job shows one summary.
+# Runs every part of ci/weekly.sh when started manually, and weekly if the repository variable WEEKLY_ENABLED
+# is `true`. Each job uploads its logs and failing runs, and the last job shows one summary.
 name: weekly
 on:
   schedule:
@@ -19,6 +19,7 @@ defaults:
 jobs:
   weekly:
     name: ${{ matrix.parts }}
+    if: github.event_name == 'workflow_dispatch' || vars.WEEKLY_ENABLED == 'true'
     strategy:
       fail-fast: false
       matrix:
@@ -75,6 +76,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      # These jobs share one cache, so that they do not evict the caches and the history of the other workflows.
+      - uses: Swatinem/rust-cache@v2
       # The timeout leaves time for the upload within a job's limit of six hours.
       - run: ci/weekly.sh ${{ matrix.parts }}
         timeout-minutes: 330
@@ -95,10 +98,14 @@ jobs:
 
   # Uses the action as docs/CI.md describes, so that its steps for artifacts run as well.
   action:
+    if: github.event_name == 'workflow_dispatch' || vars.WEEKLY_ENABLED == 'true'
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
       - run: rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-bin: false
       - run: RUSTFLAGS='--cfg madsim' cargo install --locked --path exec/executables
       - uses: ./.github/actions/sweep
         with: { mode: shard, system: exec/examples/counter/sync.toml, binary: sim-exec }
@@ -108,6 +115,7 @@ jobs:
 
   # kind needs the runner's Docker engine, so this job does not run in a container.
   kubernetes:
+    if: github.event_name == 'workflow_dispatch' || vars.WEEKLY_ENABLED == 'true'
     name: ${{ matrix.parts }}
     strategy:
       matrix:
@@ -124,6 +132,7 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: rustup default 1.95
+      - uses: Swatinem/rust-cache@v2
       - run: ci/weekly.sh ${{ matrix.parts }}
         timeout-minutes: 240
       - uses: actions/upload-artifact@v7
@@ -141,7 +150,7 @@ jobs:
 
   summary:
     needs: [weekly, action, kubernetes]
-    if: ${{ !cancelled() }}
+    if: ${{ !cancelled() && needs.weekly.result != 'skipped' }}
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6

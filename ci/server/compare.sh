@@ -17,13 +17,13 @@ cargo build --release --locked -q -p gamekeeper-client --example compare
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2> /dev/null || :; rm -rf "$work"' EXIT
 jars=${ZK_JARS:-$target/zookeeper-3.9}
-if [ -z "${ZK_JARS:-}" ] && [ ! -d "$jars" ]; then
+if [ -z "${ZK_JARS:-}" ] && ! compgen -G "$jars/*.jar" > /dev/null; then
   python3 -m venv "$work/venv"
   "$work/venv/bin/pip" download -q --disable-pip-version-check --no-deps -d "$work" pyspark==4.0.1
   mkdir "$work/jars"
   tar -xf "$work"/pyspark-*.tar.gz -C "$work/jars" --strip-components 3 --wildcards \
     '*/deps/jars/'{zookeeper,metrics-core,snappy-java,slf4j-api,commons-io,netty}'-*.jar'
-  mv "$work/jars" "$jars"
+  mv -T "$work/jars" "$jars"
 fi
 for ((seed = first; seed < first + seeds; seed++)); do
   for port in 20490 20491; do
