@@ -28,7 +28,7 @@ pub struct HostConfig {
     pub peer_frame_bytes_max: usize,
     /// Smallest and largest read, bytes. The size doubles while reads fill the buffer.
     pub read_buffer_bytes: (usize, usize),
-    /// A connection is not read while this many of its bytes are unhandled; at least 1.
+    /// A connection is at most spilled while this many of its bytes are unhandled; at least 1.
     pub read_ahead_bytes: usize,
     /// A client is disconnected if the responses that it has not read, excluding the largest one,
     /// exceed this many bytes.

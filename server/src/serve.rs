@@ -133,9 +133,9 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         Ok(poll_fn(|cx| poll(&mut driver, cx)).await)
     };
     let result = run.await;
+    drop(peers);
     drop(driver);
     drop(clients);
-    drop(peers);
     let none: Option<Infallible> = ended.recv().await;
     assert!(none.is_none(), "nothing is sent on this channel");
     result

@@ -15,11 +15,11 @@ pub struct Limits {
     /// saturated leader. Further requests wait on that server, in a fair queue.
     pub backlog: usize,
     pub backlog_bytes: usize,
-    /// Maximum number of pending requests per client connection. At this limit the server stops
-    /// reading from the socket.
+    /// Maximum number of pending requests per client connection. At this limit the server pauses
+    /// the connection.
     pub conn_requests: usize,
-    /// Total size of one connection's pending requests at which the server stops reading from the
-    /// socket, in bytes.
+    /// Total size of one connection's pending requests at which the server pauses the
+    /// connection, in bytes.
     pub conn_bytes: usize,
     /// Maximum size of the responses that may be queued for a slow client, in bytes. Beyond it the
     /// connection is closed. See [`unread_bytes`] and [`immediate_response_bytes`].
@@ -230,7 +230,7 @@ pub const PEER_FRAME_BYTES_MAX: usize = peer_frame_bytes_max(FRAME_BYTES_MAX);
 /// largest response. Beyond it the connection is closed.
 pub const CLIENT_BACKLOG_BYTES_MAX: usize = 16 << 20;
 
-/// The backpressure threshold: a client's requests are paused while more than this many bytes of
+/// The backpressure threshold: a client's requests wait while more than this many bytes of
 /// its responses are unread.
 pub const fn unread_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 16

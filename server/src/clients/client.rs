@@ -126,6 +126,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         }
     }
 
+    /// To change the input, get the client from `Clients::change`, so that it is settled afterwards.
     pub(super) fn inbound(&self) -> MutexGuard<'_, Inbound> {
         lock(&self.inbound)
     }
@@ -172,6 +173,8 @@ impl<W: AsyncWrite + Unpin> Client<W> {
         }
     }
 
+    /// A client that is ready gets its turn before these reports. Once the turn has ended, they come before
+    /// its next one, so that a busy client cannot postpone them forever.
     fn next_turn_change(&self, inbound: &Inbound, is_full: bool) -> Option<Change> {
         let has_ended = inbound.mode() == Mode::Ended
             && inbound.frames().is_empty()

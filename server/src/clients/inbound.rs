@@ -97,7 +97,7 @@ impl Inbound {
 
     /// Reading is held up for one of two reasons:
     ///
-    /// * Enough complete frames wait. `Client::intake` says why they are not handled.
+    /// * Enough complete frames wait, for the client's turn or for a reason in `Client::intake`.
     /// * The next frame waits for memory; see [`policy::grant_frame`].
     ///
     /// The reader then spills, if `Client::spill_limit` allows it and [`policy::may_spill`] finds room.

@@ -22,7 +22,7 @@ mod shared;
 pub(crate) mod slots;
 
 pub(crate) use client::Client;
-pub(crate) use policy::{Need, Thresholds};
+pub(crate) use policy::{Eviction, Need, Thresholds};
 pub(crate) use shared::{ClientEvent, Shared};
 
 use crate::wire::ReadEnd;
@@ -30,7 +30,7 @@ use client::{Change, Pause, Turn};
 use gamekeeper_core::base::fair_queue::FairQueue;
 use gamekeeper_core::base::invariant::{Inconsistency, require_eq};
 use gamekeeper_core::base::memory::MemoryPool;
-use gamekeeper_core::base::{ConnId, Limit, Mono};
+use gamekeeper_core::base::{ConnId, Mono};
 use gamekeeper_core::server::Input;
 use memory_queue::{MemoryQueue, Review, Waiter};
 use policy::{FrameSize, Shortage};
@@ -344,7 +344,7 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     }
 
     /// See [`policy::victims`].
-    pub(crate) fn victims(&self, shortage: &Shortage) -> Vec<(ConnId, Limit)> {
+    pub(crate) fn victims(&self, shortage: &Shortage) -> Vec<(ConnId, Eviction)> {
         let holders = Vec::from_iter(self.table.values().map(|it| it.holder()));
         policy::victims(&holders, shortage, &self.limits)
     }

@@ -3,15 +3,7 @@
 //! The rules are functions of plain data. They build on the [`Room`] that the pool gives each
 //! connection, which `core` defines because the state machine needs it too.
 //!
-//! A client that lacks memory waits. The driver closes a connection for memory in these cases only:
-//!
-//! | rule | when | logged limit |
-//! |---|---|---|
-//! | [`victims`] | Others wait, and the client is [late with a request](InputPace::is_late). | [`Limit::RequestDeadline`] |
-//! | [`victims`] | Others wait, and the client is [late in reading](OutputPace::review). | [`Limit::ResponseMemory`] |
-//! | [`victims`] | Others starve or the pool is overdrawn, the client's socket is full, and its address [holds far more](Shortage::is_caused_by). | [`Limit::ResponseMemory`] |
-//! | [`spill_victim`] | Another client cannot even begin to spill. | [`Limit::ResponseMemory`] |
-//! | [`backlog_limit`] | A frame that cannot wait exceeds the client's own limit. | [`Limit::ResponseMemory`] |
+//! A client that lacks memory waits. [`Eviction`] lists the cases in which the driver closes a connection.
 //!
 //! Deadlines count the driver's periodic *reviews* instead of time, so that a pause of this server is
 //! not held against its clients. Reviews run only while a client waits or the pool is overdrawn.
@@ -25,6 +17,35 @@ use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
 use gamekeeper_core::base::{ConnId, Limit};
 use gamekeeper_core::proto::OpCode;
 use std::cmp::Reverse;
+
+/// The rules by which the driver evicts a client. The first three apply only in a [`Shortage`]: while
+/// another client waits for memory, or while the pool is overdrawn. [`victims`] chooses among them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Eviction {
+    /// The client has [missed the deadline](InputPace::is_late) of an incomplete request.
+    LateSender,
+    /// Its socket is full, and it [reads too slowly](OutputPace::review) for what it holds.
+    LateReader,
+    /// Its socket is full, and its address [holds far too much](Shortage::is_caused_by).
+    LargeAddress,
+    /// It has the largest spill, and another client is denied its first bytes ([`spill_victim`]).
+    LargestSpill,
+    /// A frame that cannot wait exceeds [`backlog_limit`]. This can happen even in an empty pool.
+    Backlog,
+}
+
+impl Eviction {
+    /// The limit that the warning and the metrics name.
+    pub(crate) fn limit(self) -> Limit {
+        match self {
+            Eviction::LateSender => Limit::RequestDeadline,
+            Eviction::LateReader
+            | Eviction::LargeAddress
+            | Eviction::LargestSpill
+            | Eviction::Backlog => Limit::ResponseMemory,
+        }
+    }
+}
 
 /// The interval between two reviews, in ms.
 pub(super) const REVIEW_MS: u64 = 100;
@@ -544,13 +565,13 @@ impl Shortage {
             .is_some_and(|bytes| address_bytes > 2 * bytes + limits.tolerated_bytes)
     }
 
-    /// The limit that a client has exceeded, if it may be evicted.
-    fn blame(&self, holder: &Holder, limits: &Thresholds) -> Option<Limit> {
+    /// The rule by which a client may be evicted, if any.
+    fn blame(&self, holder: &Holder, limits: &Thresholds) -> Option<Eviction> {
         if holder.held_bytes == 0 || holder.address_bytes < self.blameless_bytes {
             return None;
         }
         if holder.is_late_sender {
-            return Some(Limit::RequestDeadline);
+            return Some(Eviction::LateSender);
         }
         let useful_bytes = match self.scarce {
             Scarce::Any => holder.held_bytes,
@@ -558,9 +579,14 @@ impl Shortage {
             Scarce::Requests => holder.input_bytes,
             Scarce::Reservations => return None,
         };
-        let is_at_fault = holder.is_late_reader || self.is_caused_by(holder.address_bytes, limits);
-        (holder.is_refused && is_at_fault && useful_bytes >= limits.victim_bytes_min)
-            .then_some(Limit::ResponseMemory)
+        if !holder.is_refused || useful_bytes < limits.victim_bytes_min {
+            None
+        } else if holder.is_late_reader {
+            Some(Eviction::LateReader)
+        } else {
+            self.is_caused_by(holder.address_bytes, limits)
+                .then_some(Eviction::LargeAddress)
+        }
     }
 }
 
@@ -569,7 +595,7 @@ pub(super) fn victims(
     holders: &[Holder],
     shortage: &Shortage,
     limits: &Thresholds,
-) -> Vec<(ConnId, Limit)> {
+) -> Vec<(ConnId, Eviction)> {
     let mut blamed = Vec::from_iter(
         holders
             .iter()
@@ -580,10 +606,10 @@ pub(super) fn victims(
     let bytes_min = blamed.first().map_or(0, |(it, _)| it.held_bytes / 2);
     let mut victims = Vec::new();
     let mut freed_bytes = 0;
-    for (holder, limit) in blamed {
+    for (holder, rule) in blamed {
         if holder.held_bytes >= bytes_min && freed_bytes < shortage.bytes {
             freed_bytes += holder.held_bytes;
-            victims.push((holder.conn, limit));
+            victims.push((holder.conn, rule));
         }
     }
     victims

@@ -1,7 +1,7 @@
 //! The driver's work for clients: their events, their turns, their memory and their end.
 
 use super::{CLIENT_BYTES_PER_ROUND, CLIENT_MS_PER_ROUND, Driver, SocketId};
-use crate::clients::{Action, Client, ClientEvent, Need};
+use crate::clients::{Action, Client, ClientEvent, Eviction, Need};
 use crate::monitor::{Monitor, Report};
 use crate::wire::{FrameError, ReadEnd};
 use gamekeeper_core::base::time::NS_PER_MS;
@@ -156,8 +156,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let limits = &self.clients.limits;
             self.lingering
                 .evict(|it| shortage.is_caused_by(it.address_usage().total(), limits));
-            for (conn, limit) in self.clients.victims(&shortage) {
-                self.evict(now, conn, limit, "other clients wait for its memory");
+            for (conn, rule) in self.clients.victims(&shortage) {
+                self.evict(now, conn, rule);
             }
         }
         // This comes last, so that a late sender is blamed for its whole reservation.
@@ -176,21 +176,19 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.clients.reclaim();
         self.settle(now);
         if let Some(conn) = self.clients.spill_victim() {
-            self.evict(
-                now,
-                conn,
-                Limit::ResponseMemory,
-                "another client needs room to spill",
-            );
+            self.evict(now, conn, Eviction::LargestSpill);
         }
     }
 
-    /// Closes a connection for memory. `clients/policy.rs` lists the causes.
-    pub(super) fn evict(&mut self, now: Now, conn: ConnId, limit: Limit, reason: &str) {
+    /// Closes a connection for memory.
+    pub(super) fn evict(&mut self, now: Now, conn: ConnId, rule: Eviction) {
         let client = self.clients.change(conn).expect("the connection is open");
         let offender = Offender::Address(client.addr);
-        self.execute(now, limit.exceeded_by(offender));
-        self.abort_connection(SocketId::Client(conn), &reason);
+        self.execute(now, rule.limit().exceeded_by(offender));
+        self.abort_connection(
+            SocketId::Client(conn),
+            &format_args!("evicted by the rule {rule:?}"),
+        );
     }
 
     /// Closes a connection whose input has ended. The client may still be reading, so buffered

@@ -200,7 +200,7 @@ impl Conn {
         self.paused
     }
 
-    /// Pauses or resumes reading from this connection, and reports a change to the driver.
+    /// Pauses or resumes the requests of this connection, and reports a change to the driver.
     pub fn set_paused(&mut self, conn: ConnId, pause: bool, outbox: &mut Outbox) {
         if self.paused != pause {
             self.paused = pause;

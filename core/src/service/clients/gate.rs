@@ -2,7 +2,7 @@
 //!
 //! A client library considers itself connected for two thirds of the session timeout after each
 //! frame. If a server sent a frame too late in a lease and then froze, two clients could believe
-//! that they hold the same lock. Frames therefore stay in the socket's buffer from
+//! that they hold the same lock. Frames therefore stay in the driver's buffer from
 //! [`SessionLease::sendable_until`](crate::service::lease::SessionLease::sendable_until) until a
 //! renewal. The rule does not depend on roles or elections, and it cannot reorder anything, because
 //! frames wait after their evaluation.

@@ -315,20 +315,22 @@ fn a_client_is_blamed_only_if_it_is_at_fault_and_its_memory_helps() {
     let delayed = shortage(1, MIB, None);
     let starved = shortage(1, 0, Some(MIB));
     let of = |scarce| Shortage { scarce, ..delayed };
-    let response = Some(Limit::ResponseMemory);
-    let request = Some(Limit::RequestDeadline);
     for row @ (holder, shortage, expected) in [
-        (late(64 * KIB), delayed, response),
+        (late(64 * KIB), delayed, Some(Eviction::LateReader)),
         (late(63 * KIB), delayed, None),
         (late(MIB), shortage(1, MIB + 1, None), None),
         (late(MIB), of(Scarce::Requests), None),
-        (with_input, of(Scarce::Requests), response),
+        (with_input, of(Scarce::Requests), Some(Eviction::LateReader)),
         (with_input, of(Scarce::Reservations), None),
         (steady(90 * MIB), delayed, None),
         (steady(8 * MIB), starved, None),
-        (steady(8 * MIB + 1), starved, response),
+        (steady(8 * MIB + 1), starved, Some(Eviction::LargeAddress)),
         (prompt, starved, None),
-        (sender(1), of(Scarce::Reservations), request),
+        (
+            sender(1),
+            of(Scarce::Reservations),
+            Some(Eviction::LateSender),
+        ),
         (sender(0), delayed, None),
         (sender(1), shortage(1, 91 * MIB, None), None),
     ] {
