@@ -60,7 +60,13 @@ impl ClusterModel {
 
     pub fn apply(&mut self, seen: &Observation<'_>) {
         // The ensembles come first, because they decide whether a server counts for the clients.
+        let had_lineage = self.ensembles.has_lineage();
         self.ensembles.apply(seen, &mut self.exemptions);
+        if had_lineage && !self.ensembles.has_lineage() {
+            // The next ensemble has its own epochs and its own feature level.
+            self.progress = Progress::default();
+            self.deployment.releases.is_above_first_level = false;
+        }
         let is_other = seen
             .source()
             .is_some_and(|by| self.is_in_other_ensemble(by.server));

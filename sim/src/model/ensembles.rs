@@ -233,6 +233,11 @@ impl Ensembles {
         }
     }
 
+    /// True from the establishment of the clients' ensemble, unless it is discarded unused.
+    pub(super) fn has_lineage(&self) -> bool {
+        !self.lineage.is_empty()
+    }
+
     /// Forgets that clients use this ensemble, so that the servers may bootstrap a new one. This
     /// applies only if the ensemble has lost all its data directories and has committed nothing but
     /// its first configuration.

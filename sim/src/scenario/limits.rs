@@ -133,6 +133,16 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     );
     let full_disk_ms = settings.operator.full_disk_ms;
     problems.check_ranges("operator", &[("full_disk_ms", full_disk_ms, 0, day / 2)]);
+    let previous = &settings.operator.previous_release;
+    problems.check_server_ids("operator.previous_release", previous, cluster);
+    if previous
+        .iter()
+        .min()
+        .is_some_and(|id| *id > cluster.members())
+    {
+        let what = "must include an initial member, or the ensemble starts at a feature level that these servers cannot join";
+        problems.add("operator.previous_release", what);
+    }
     for (index, planned) in settings.operator.plan.iter().enumerate() {
         let key = format!("operator.plan[{index}]");
         problems.check_ranges(&key, &[("at_ms", planned.at_ms, 0, day)]);

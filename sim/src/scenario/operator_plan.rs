@@ -206,7 +206,12 @@ fn generate_rotation(
 
 /// True if the scenario file has values that depend on the size of the cluster.
 pub(super) fn names_servers(scenario: &Scenario, file: &ScenarioFile) -> bool {
-    let keys = ["plan", "operator.plan", "network.links"];
+    let keys = [
+        "plan",
+        "operator.plan",
+        "operator.previous_release",
+        "network.links",
+    ];
     keys.iter().any(|key| file.has_key(key)) || pins_clients(scenario)
 }
 

@@ -21,6 +21,8 @@ pub(crate) fn shrink_settings(shrinker: &mut Shrinker<'_, impl System<Settings =
     shrinker.try_with(|s| s.settings.operator.divergence = Divergence::None);
     shrinker.try_with(|s| s.settings.operator.full_disk_ms = 0);
     shrinker.try_with(|s| s.settings.operator.previous_release.clear());
+    // A server cannot be dropped while this list names it.
+    while shrinker.try_with(|s| _ = s.settings.operator.previous_release.pop()) {}
     shrinker.try_with(|s| s.settings.operator.wildcard = false);
     for at in (0..shrinker.best().settings.workloads.len()).rev() {
         shrinker.try_with(|s| _ = s.settings.workloads.remove(at));

@@ -383,3 +383,14 @@ fn scenario_that_names_servers_has_an_operator_only_if_it_asks_for_one() {
         }
     }
 }
+
+#[test]
+fn previous_release_names_existing_servers_and_an_initial_member() {
+    let cluster = "cluster = { voters = 3, observers = 0, spares = 1 }";
+    let with = |list| complete(&format!("{cluster}\n[operator]\nprevious_release = {list}"));
+    with("[3, 4]").unwrap();
+    for (list, expected) in [("[1, 5]", "no server 5"), ("[4]", "an initial member")] {
+        let error = with(list).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
