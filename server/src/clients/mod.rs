@@ -372,3 +372,32 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gamekeeper_core::base::memory::Use;
+    use std::task::{Context, Waker};
+
+    /// A long response is one chunk, which stays charged in full until it is compacted.
+    #[test]
+    fn output_that_a_client_has_read_does_not_get_it_evicted() {
+        let conn = ConnId(1);
+        for (read_mib, expected) in [(1, vec![(conn, Eviction::LargeAddress)]), (7, vec![])] {
+            let pool = MemoryPool::new(32 << 20);
+            let mut others = pool.charge(Use::Replication);
+            others.set(2 * pool.size());
+            let limits = Arc::new(Thresholds::of(&pool));
+            let (socket, _peer) = tokio::io::duplex(read_mib << 20);
+            let addr = ([10, 0, 0, 1], 1).into();
+            let mut client = Client::new(conn, addr, socket, None, &pool, limits.clone());
+            client.buffer.stage_client_frame(vec![0; 8 << 20].into());
+            let written = client.poll_write(&mut Context::from_waker(Waker::noop()));
+            assert!(written.is_pending());
+            let mut clients = Clients::new(pool, limits);
+            clients.insert(Box::new(client));
+            let shortage = clients.review(Mono(0)).shortage.unwrap();
+            assert_eq!(clients.victims(&shortage), expected);
+        }
+    }
+}
