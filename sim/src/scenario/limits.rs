@@ -134,11 +134,11 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     let full_disk_ms = settings.operator.full_disk_ms;
     problems.check_ranges("operator", &[("full_disk_ms", full_disk_ms, 0, day / 2)]);
     let previous = &settings.operator.previous_release;
-    problems.check_server_ids("operator.previous_release", previous, cluster);
+    problems.check_server_ids("operator.previous_release", previous, scenario.cluster);
     if previous
         .iter()
         .min()
-        .is_some_and(|id| *id > cluster.members())
+        .is_some_and(|id| *id > scenario.cluster.members())
     {
         let what = "must include an initial member, or the ensemble starts at a feature level that these servers cannot join";
         problems.add("operator.previous_release", what);
