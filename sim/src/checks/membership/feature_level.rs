@@ -105,7 +105,8 @@ mod tests {
             script.emit(3, &events.map(Output::Event));
             script
         };
-        let (member, spare) = (1, 4);
+        let member = 1;
+        let spare = 4;
         bootstrap(member, FeatureLevel::FIRST).assert_holds(Invariant::FeatureLevel);
         bootstrap(member, FeatureLevel::LATEST).assert_violates(Invariant::FeatureLevel);
         bootstrap(spare, FeatureLevel::LATEST).assert_holds(Invariant::FeatureLevel);
