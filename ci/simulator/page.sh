@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Tests the HTML pages of a long run and of a sweep in Debian's Chromium. They must load no other file
-# and log no error. A run's page must label the violation legibly, and respond to every keyboard and
-# mouse control. Prints the load time. Needs root and apt-get if Chromium is missing.
+# and log no error. A run's page must label the violation, faults, phases and messages legibly, and respond
+# to every keyboard and mouse control. Prints the load time. Runs the simulator $BINARY (default: a new build).
+# Needs root and apt-get if Chromium is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 command -v chromium >/dev/null || ci/steps/install-packages.sh chromium
-binaries=$(ci/steps/build.sh)
+sim=${BINARY:-$(ci/steps/build.sh)/sim}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -29,7 +30,7 @@ check() {
 
 expect_violation() {
     local code=0
-    "$binaries/sim" "$@" >/dev/null || code=$?
+    "$sim" "$@" >/dev/null || code=$?
     [ $code -eq 1 ] || { echo "page.sh: sim $* exited with $code instead of 1" >&2; exit 1; }
 }
 

@@ -1,25 +1,37 @@
 // Handles the keyboard and the mouse: changes the view and the selection that `draw.js` paints.
 
+// Lengths on the scale. One step can hold thousands of routine events.
+const CONTEXT_STEPS = 12, VIEW_STEPS_MIN = 1e-4;
 const describe = ({ time, place, text }) => `${(Math.floor(time) / 1e6).toFixed(6)}  ${place}  ${text}`;
 
+// Shows a range of positions on the scale.
 function show(from, until) {
-  const [first, last] = [Math.min(0, run.window[0]), Math.max(run.end, run.window[1])];
-  const length = clamp(until - from, 20, last - first);
+  const [first, last] = withMargin([0, run.end]);
+  const length = clamp(until - from, VIEW_STEPS_MIN, last - first);
   const start = clamp(from, first, last - length);
   view = [start, start + length];
+  if (listLanesInView().some((lane) => !lanes.includes(lane))) layOut();
   draw();
 }
 
-// Shows a time range, and resizes the lanes for its labels.
+// Like `show`, and resizes the lanes for their labels.
 function fit(range) {
   view = range;
   layOut();
   draw();
 }
 
+// Converts a time range to positions, with some space on both sides.
+function withMargin(times) {
+  const [from, until] = times.map(scale.position);
+  const margin = (until - from) / 20 + 1;
+  return [from - margin, until + margin];
+}
+
+// Shows an interval with the steps that have led to it.
 function fitAround({ from, until }) {
-  const margin = Math.max(until - from, 5000);
-  fit([from - margin, until + margin]);
+  const [start, end] = withMargin([from, until]);
+  fit([start - CONTEXT_STEPS, end]);
 }
 
 const move = (part) => show(view[0] + part * (view[1] - view[0]), view[1] + part * (view[1] - view[0]));
@@ -37,7 +49,8 @@ function select(index, centre = true) {
     row.classList.toggle("selected", Number(row.dataset.entry) === index);
   });
   const half = (view[1] - view[0]) / 2;
-  if (centre) show(entry.time - half, entry.time + half);
+  const position = scale.position(entry.time);
+  if (centre) show(position - half, position + half);
   else draw();
 }
 
@@ -56,13 +69,12 @@ function next(list, step) {
   select(list[(here + skip + list.length) % list.length]);
 }
 
-const timeline = [...document.querySelectorAll("#timeline tr[data-entry]")].map((row) => Number(row.dataset.entry));
 const keys = {
   ArrowLeft: () => move(-0.2), ArrowRight: () => move(0.2),
   "+": () => zoom(0.5), "=": () => zoom(0.5), "-": () => zoom(2),
-  0: () => fit([0, run.end]), v: () => fit(run.window),
+  0: () => fit(withMargin([0, run.end])), v: () => fit(withMargin(run.window)),
   n: () => next(found, 1), p: () => next(found, -1),
-  ArrowDown: () => next(timeline, 1), ArrowUp: () => next(timeline, -1),
+  ArrowDown: () => next(run.timeline, 1), ArrowUp: () => next(run.timeline, -1),
   "/": () => $("search").focus(),
 };
 document.addEventListener("keydown", (event) => {
@@ -89,7 +101,7 @@ canvas.addEventListener("wheel", (event) => {
   if (event.offsetX < LEFT) return;
   event.preventDefault();
   if (event.shiftKey) move(event.deltaY / 1000);
-  else zoom(event.deltaY > 0 ? 1.25 : 0.8, timeAt(event.offsetX));
+  else zoom(event.deltaY > 0 ? 1.25 : 0.8, positionAt(event.offsetX));
 }, { passive: false });
 canvas.addEventListener("pointerdown", (event) => {
   drag = { from: event.offsetX, view, moved: false };
@@ -112,5 +124,5 @@ canvas.addEventListener("pointerup", (event) => {
 });
 new ResizeObserver(() => canvas.clientWidth !== width && requestAnimationFrame(() => fit(view))).observe(canvas);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
-fit(run.window);
+fit(withMargin(run.window));
 document.documentElement.dataset.ready = "yes";

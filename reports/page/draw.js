@@ -7,40 +7,75 @@
 
 const $ = (id) => document.getElementById(id);
 const run = JSON.parse($("run").textContent);
-run.entries = run.entries.map(([time, lane, place, text, kind, to]) => ({ time, lane, place, text, kind, to }));
+run.entries = run.entries.map(([time, lane, place, text, kind, to, label]) => ({ time, lane, place, text, kind, to, label }));
 const canvas = $("picture");
 const context = canvas.getContext("2d");
 const FONT = "12px system-ui, sans-serif";
 // Sizes in pixels.
-const LEFT = 150, AXIS = 22, LINE = 16, ROW = LINE + 3, PADDING = 4, BADGE = 20, TEXT_MAX = 720;
+const LEFT = 150, AXIS = 22, HATCH = 18, LINE = 16, ROW = LINE + 3, PADDING = 4, BADGE = 20, TEXT_MAX = 720;
 const SERVER_BAR = 20, CLIENT_BAR = 10, MARK_MIN = 10, GAP = 8;
-// Routine events are hidden when more than this many events are in view.
-const ROUTINE_MAX = 600;
-// The rows of fault labels in one lane. Further labels appear when the reader zooms in.
-const FAULT_ROWS_MAX = 4;
-// With more servers, only those with faults reserve a row for labels.
-const SPACED_SERVERS_MAX = 12;
+// Routine events are hidden in a band of this many pixels if it has too many events.
+const BAND = 24, BAND_EVENTS_MAX = 16;
+// Finding a place for a label takes time, so only the most important events try.
+const LABELLED_MAX = 300;
+// The rows of fault labels in one lane, and the lines of one label. Further labels appear when the reader zooms in.
+const FAULT_ROWS_MAX = 5, FAULT_LINES_MAX = 3;
+// The rows for the labels of messages and other events: above one server, and above all together.
+const EVENT_ROWS = 5, EVENT_ROWS_TOTAL = 25;
+const EVENT_TEXT_MAX = 340;
+// A message that is sent this shortly before the end of the run has had no time to arrive.
+const IN_FLIGHT_MAX = 100e3;
+// Time is marked as compressed where a pixel stands for this many times more than in the busy parts of the view.
+const COMPRESSION_MIN = 30;
 
-const plan = { name: "fault plan", bar: 0 };
 for (const lane of run.lanes) lane.bar = lane.spans.length ? SERVER_BAR : CLIENT_BAR;
-const lanes = run.plan.length ? [plan, ...run.lanes] : run.lanes;
-const faults = run.entries.filter((entry) => entry.kind === "fault");
-const isCrowded = run.lanes.filter((lane) => lane.bar === SERVER_BAR).length > SPACED_SERVERS_MAX;
+for (const entry of run.entries) {
+  entry.times = [entry.time, ...entry.to.map(([, arrival]) => arrival ?? entry.time)];
+  entry.until = Math.max(...entry.times);
+}
+const explaining = new Set(run.timeline.map((index) => run.entries[index]));
+// A client without a server reconnects all the time.
+const isRoutine = (entry) => entry.kind === "routine" || (entry.kind === "rare" && run.lanes[entry.lane].bar === CLIENT_BAR);
+const isNotable = (entry) => !isRoutine(entry) || explaining.has(entry);
+const scale = makeScale([
+  [
+    0, run.end, ...run.window,
+    ...[...run.marks, ...run.faults].flatMap(({ from, until }) => [from, until]),
+    ...run.lanes.flatMap((lane) => lane.spans.map(([, span]) => span.from)),
+    ...[...explaining].flatMap((entry) => entry.times),
+  ],
+  run.entries.filter(isNotable).flatMap((entry) => entry.times),
+  run.entries.flatMap((entry) => entry.times),
+]);
 
-let view = run.window;
+// The positions on the scale at the two edges.
+let view = [0, 1];
+// The lanes that are not hidden.
+let lanes = [];
 let selected = -1;
 let found = [];
 let width = 0, height = 0;
-// What the last `draw` has painted: the events as [x, y, index], and the labels.
-let drawn = [], labels = [];
+// What the last `draw` has painted: the events as [x, y, index], the labels, and the compressed times.
+let drawn = [], labels = [], compressed = [];
 
 const clamp = (value, low, high) => Math.max(low, Math.min(value, high));
-const x = (time) => LEFT + ((time - view[0]) / (view[1] - view[0])) * (width - LEFT);
-const timeAt = (px) => view[0] + ((px - LEFT) / (width - LEFT)) * (view[1] - view[0]);
-const isInView = (from, until = from) => until >= view[0] && from <= view[1];
+const x = (time) => LEFT + ((scale.position(time) - view[0]) / (view[1] - view[0])) * (width - LEFT);
+const positionAt = (px) => view[0] + ((px - LEFT) / (width - LEFT)) * (view[1] - view[0]);
+const isInView = (from, until = from) => scale.position(until) >= view[0] && scale.position(from) <= view[1];
+function listEntriesInView() {
+  const [first, last] = view.map(scale.time);
+  return [...run.entries.keys()].filter((index) => run.entries[index].until >= first && run.entries[index].time <= last);
+}
 const style = getComputedStyle(document.documentElement);
 const colour = (name) => style.getPropertyValue(`--${name}`);
 const overlaps = (a, b) => a.x < b.x + b.w && b.x < a.x + a.w && a.y < b.y + b.h && b.y < a.y + a.h;
+
+const formatTime = (us) => `${+(us / 1e6).toFixed(6)} s`;
+
+function formatDuration(us) {
+  const [unit, size] = [["s", 1e6], ["ms", 1e3]].find(([, size]) => us >= size) ?? ["µs", 1];
+  return `${+(us / size).toPrecision(3)} ${unit}`;
+}
 
 // Layout
 
@@ -68,15 +103,25 @@ function extent(mark) {
   return [from - extra, until + extra];
 }
 
+// Returns the marks or the faults of a lane that are in view.
+const onLane = (intervals, lane) => intervals.filter((span) => run.lanes[span.lane] === lane && isInView(span.from, span.until));
+
+function measureFault(fault) {
+  const texts = fault.lines.slice(0, FAULT_LINES_MAX);
+  texts[0] = `${isInView(fault.from) ? "fault" : `fault since ${formatTime(fault.from)}`}: ${texts[0]}`;
+  if (texts.length < fault.lines.length) texts[texts.length - 1] += ` (and ${fault.lines.length - texts.length} more)`;
+  return measure(texts.map((text) => ({ text })), { fill: "fault-fill", border: "fault", fault });
+}
+
 // Stacks the labels of a lane's marks and faults above its bar, in at most `rows` rows. Each label
 // points to its `anchor`, and its `y` is relative to the bottom of the first row.
 function callouts(lane, rows) {
   const placed = [];
-  const inView = faults.filter((it) => run.lanes[it.lane] === lane && isInView(it.time));
+  const inView = onLane(run.faults, lane);
   const place = (label, anchor, rows) => {
     const sides = [anchor, anchor - label.w].map((left) => clamp(left, LEFT, width - label.w - 1));
     // Prefer the side on which the label hides fewer pointers of other labels.
-    const hidden = (left) => inView.filter(({ time }) => x(time) > left + 1 && x(time) < left + label.w - 1).length;
+    const hidden = (left) => inView.filter(({ from }) => x(from) > left + 1 && x(from) < left + label.w - 1).length;
     sides.sort((a, b) => hidden(a) - hidden(b));
     for (let row = label.lines.length; row <= rows; row++) {
       for (const left of sides) {
@@ -87,52 +132,53 @@ function callouts(lane, rows) {
     }
     return 0;
   };
-  for (const mark of run.marks.filter((it) => run.lanes[it.lane] === lane && isInView(it.from, it.until))) {
+  for (const mark of onLane(run.marks, lane)) {
     const anchor = (Math.max(x(mark.from), LEFT) + Math.min(x(mark.until), width)) / 2;
     const look = { fill: "cited-fill", border: "cited" };
     const number = mark.lines.find((line) => line.number).number;
     place(measure(mark.lines, look), anchor, rows) || place(measure([{ number, text: "" }], look), anchor, rows);
   }
-  const faultRows = Math.min(rows, Math.max(FAULT_ROWS_MAX, rowsOf(placed) + 1));
+  const faultRows = Math.min(rows, Math.max(FAULT_ROWS_MAX, rowsOf(placed) + FAULT_LINES_MAX));
   // Short labels come first, so that a few long ones do not fill the rows.
-  for (const { time, text } of inView.sort((a, b) => a.text.length - b.text.length)) {
-    place(measure([{ text }], { fill: "fault-fill", border: "fault" }), x(time), faultRows);
+  for (const label of inView.map(measureFault).sort((a, b) => a.w - b.w)) {
+    place(label, Math.max(x(label.fault.from), LEFT), faultRows);
   }
   return placed;
 }
 
-// Stacks the planned faults like `callouts`. Each has a label, and a bar from `start` to `end`.
-function plannedFaults(rows) {
-  const ends = Array(Math.min(rows, FAULT_ROWS_MAX)).fill(0);
-  return run.plan.filter((it) => isInView(it.from, it.until)).flatMap(({ from, until, text }) => {
-    const label = measure([{ text }], {});
-    const [start, end] = [Math.max(x(from), LEFT), Math.min(x(until), width)];
-    const beside = end + label.w < width ? end + 2 : Math.max(start - label.w, LEFT);
-    const isInside = end - start > label.w + 2;
-    const left = isInside ? start + 2 : beside;
-    const row = ends.findIndex((taken) => taken <= Math.min(start, left));
-    if (row < 0) return [];
-    ends[row] = Math.max(end, left + label.w) + PADDING;
-    return [{ ...label, fill: isInside ? "fault-fill" : "page", start, end, x: left, y: -(row + 1) * ROW }];
-  });
+// Returns the lanes that have something to show. A spare server is down from the start, which is no event.
+function listLanesInView() {
+  const used = new Set(run.marks.map((mark) => mark.lane));
+  for (const entry of listEntriesInView().map((index) => run.entries[index]).filter(({ until }) => until > 0)) {
+    used.add(entry.lane);
+    for (const [receiver] of entry.to) used.add(receiver);
+  }
+  return run.lanes.filter((lane, index) =>
+    used.has(index) ||
+    onLane(run.faults, lane).length > 0 ||
+    lane.spans.some(([state, { from, until }]) => (state !== "down" || from > 0) && isInView(from, until)) ||
+    lane.operations.some(([from, until]) => isInView(from, until)));
 }
 
 const linksFrom = (lane) => run.links.filter((link) => run.lanes[run.marks[link.from].lane] === lane);
 const rowsOf = (placed) => Math.max(0, ...placed.map((label) => -label.y / ROW));
 
 // Gives each lane the height that its labels need in the current view. Panning and zooming keep
-// these heights, so that the lanes do not move under the pointer.
+// these heights until a hidden lane is needed, so that the lanes do not move under the pointer.
 function layOut() {
   width = canvas.clientWidth;
   context.font = FONT;
-  height = AXIS;
+  height = AXIS + HATCH;
+  lanes = listLanesInView();
+  const servers = lanes.filter((lane) => lane.bar === SERVER_BAR);
+  const eventRows = Math.min(EVENT_ROWS, Math.floor(EVENT_ROWS_TOTAL / servers.length));
   for (const lane of lanes) {
-    const needed = rowsOf(lane === plan ? plannedFaults(Infinity) : callouts(lane, Infinity));
-    const isQuiet = isCrowded && lane !== plan && !faults.some((it) => run.lanes[it.lane] === lane);
-    lane.rows = Math.max(needed, lane.bar === CLIENT_BAR || isQuiet ? 0 : 1);
+    lane.rows = rowsOf(callouts(lane, Infinity));
+    // No arrow passes above the first lane.
+    if (servers.includes(lane)) lane.rows += lane === lanes[0] ? eventRows >> 1 : eventRows;
     lane.top = height;
     lane.base = height + PADDING + lane.rows * ROW;
-    const gap = lane.rows && lane.bar ? GAP : 0;
+    const gap = lane.rows ? GAP : 0;
     lane.y = lane.base + gap + lane.bar / 2;
     height = lane.y + lane.bar / 2 + Math.max(gap, linksFrom(lane).length * ROW) + PADDING;
   }
@@ -172,27 +218,56 @@ function markBox(mark) {
   return { x: start, y: lane.y - lane.bar / 2 - 3, w: end - start, h: lane.bar + 6 };
 }
 
-// Adds a label at the first of `places` where it covers no other label and no mark.
+// Adds a label at the first of `places` where it covers no other label and no mark, and returns that place.
 function write(label, places) {
   const taken = [...labels, ...run.marks.map(markBox)];
-  const boxes = places.map(([left, middle]) => ({ ...label, x: left, y: middle - label.h / 2 }));
-  const free = boxes.find((box) => box.x + box.w <= width && !taken.some((other) => overlaps(box, other)));
-  if (free) labels.push(free);
+  const boxAt = ([left, middle]) => ({ ...label, x: left, y: middle - label.h / 2 });
+  const isFree = (box) => box.x >= LEFT && box.x + box.w <= width && !taken.some((other) => overlaps(box, other));
+  const place = places.find((candidate) => isFree(boxAt(candidate)));
+  if (place) labels.push(boxAt(place));
+  return place;
 }
 
-// Returns the round times in a range that fills the width, at least 100 pixels apart.
-function ticks(from, until) {
-  const least = ((until - from) * 100) / (width - LEFT);
-  const step = [1, 2, 5, 10].map((n) => n * 10 ** Math.floor(Math.log10(least))).find((it) => it >= least);
-  const times = [];
-  for (let tick = Math.ceil(from / step); tick * step <= until; tick++) times.push(tick * step);
-  return times.map((time) => ({ time, text: `${+(time / 1e6).toFixed(6)} s` }));
+// Divides the view at its events into intervals of at least a few pixels, each with its time per pixel.
+function listCells() {
+  const [first, last] = view.map((position) => clamp(scale.time(position), 0, run.end));
+  const cells = [];
+  let from = first;
+  for (const until of [...scale.timesBetween(first, last), last]) {
+    const pixels = x(until) - x(from);
+    if (pixels < PADDING) continue;
+    cells.push({ from, until, rate: (until - from) / pixels });
+    from = until;
+  }
+  return cells;
+}
+
+// Returns the intervals in which time passes much faster than in the busy parts of the view.
+function findCompressed(cells) {
+  const rates = cells.map((cell) => cell.rate).sort((a, b) => a - b);
+  const busyRate = rates[rates.length >> 2];
+  const intervals = [];
+  for (const { from, until } of cells.filter((cell) => cell.rate >= COMPRESSION_MIN * busyRate)) {
+    if (intervals.at(-1)?.until === from) intervals.at(-1).until = until;
+    else intervals.push({ from, until });
+  }
+  return intervals;
 }
 
 function drawAxis() {
-  for (const { time, text } of ticks(...view)) {
-    stroke(`M${x(time)},4 V${height}`, "rule");
-    write(measure([{ text }], { ink: "dim" }), [[x(time), AXIS / 2]]);
+  const cells = listCells();
+  compressed = findCompressed(cells);
+  const middle = AXIS + HATCH / 2;
+  // The longest intervals get their labels first.
+  for (const { from, until } of compressed.sort((a, b) => b.until - b.from - (a.until - a.from))) {
+    const [start, end] = bar(from, until, (AXIS + height) / 2, height - AXIS, "compressed");
+    for (let left = start; left + PADDING <= end; left += PADDING) stroke(`M${left},${AXIS + HATCH} l${PADDING},${-HATCH}`, "recovering");
+    const label = measure([{ text: formatDuration(until - from) }], {});
+    write(label, [[(start + end - label.w) / 2, middle]]);
+  }
+  for (const { from } of cells) {
+    const label = measure([{ text: formatTime(from) }], { ink: "dim" });
+    if (write({ ...label, w: label.w + BADGE }, [[x(from), AXIS / 2]])) stroke(`M${x(from)},4 V${AXIS}`, "dim");
   }
 }
 
@@ -204,29 +279,18 @@ function drawStall() {
   write(label, [[Math.min(start + 1, width - label.w), AXIS / 2]]);
 }
 
-function drawPlan() {
-  const placed = plannedFaults(plan.rows);
-  const total = run.plan.filter((it) => isInView(it.from, it.until)).length;
-  plan.name = placed.length < total ? `fault plan (${placed.length} of ${total})` : "fault plan";
-  for (const label of placed) {
-    const y = plan.base + label.y;
-    fill(rectangle(label.start, y, label.end - label.start, LINE), "fault-fill");
-    fill(rectangle(label.start, y, 2, LINE), "fault");
-    labels.push({ ...label, y });
-  }
-}
-
 function drawLane(lane) {
   for (const [state, { from, until, text }] of lane.spans) {
     if (!isInView(from, until)) continue;
     const [start, end] = bar(from, until, lane.y, lane.bar, state);
-    const choices = [text, state].map((text) => measure([{ text }], { fill: state }));
-    const label = choices.find((it) => it.w + 2 * GAP < end - start);
-    if (label) write(label, [[start + GAP, lane.y], [end - GAP - label.w, lane.y]]);
+    const choices = [text, text.split(",")[0], state].map((text) => measure([{ text }], { fill: state }));
+    const label = choices.find((it) => it.w + GAP < end - start);
+    if (label) write(label, [[start + PADDING, lane.y], [end - PADDING - label.w, lane.y]]);
   }
   for (const [from, until] of lane.pauses) {
     if (isInView(from, until)) bar(from, until, lane.y + lane.bar / 2 + 2, 4, "paused");
   }
+  for (const { from, until } of onLane(run.faults, lane)) bar(from, until, lane.y - lane.bar / 2 - 2, 3, "fault");
   // Skip an operation that covers the same pixels as the previous one with its result.
   const previous = {};
   for (const [from, until, result] of lane.operations) {
@@ -237,37 +301,100 @@ function drawLane(lane) {
   }
 }
 
-function drawEntry(entry, name, lineWidth) {
-  const [from, lane] = [x(entry.time), run.lanes[entry.lane]];
-  if (!entry.to.length) stroke(`M${from},${lane.y - lane.bar / 2 - 2} v${lane.bar + 4}`, name, lineWidth);
-  for (const [index, arrival] of entry.to) {
+// Returns the line from the sender of a message to each receiver.
+function arrowsOf(entry) {
+  const lane = run.lanes[entry.lane];
+  return entry.to.map(([index, arrival]) => {
     const to = run.lanes[index];
     const down = Math.sign(to.y - lane.y);
-    const [start, end] = [lane.y + (down * lane.bar) / 2, to.y - (down * to.bar) / 2];
-    if (arrival === null) {
-      stroke(`M${from},${start} L${from + 12},${end - down * GAP}`, name, lineWidth, [3, 3]);
-    } else {
-      stroke(`M${from},${start} L${x(arrival)},${end}`, name, lineWidth);
-      arrowhead(x(arrival), end, Math.atan2(end - start, x(arrival) - from), 6, name);
-    }
+    const isLost = arrival === null;
+    const start = { x: x(entry.time), y: lane.y + (down * lane.bar) / 2 };
+    const end = { x: isLost ? start.x + 12 : x(arrival), y: to.y - down * (to.bar / 2 + (isLost ? GAP : 0)) };
+    return { start, end, isLost, receiver: to.name };
+  });
+}
+
+function drawEntry(entry, name, lineWidth) {
+  const lane = run.lanes[entry.lane];
+  if (!entry.to.length) stroke(`M${x(entry.time)},${lane.y - lane.bar / 2 - 2} v${lane.bar + 4}`, name, lineWidth);
+  for (const { start, end, isLost } of arrowsOf(entry)) {
+    stroke(`M${start.x},${start.y} L${end.x},${end.y}`, name, lineWidth, isLost ? [3, 3] : []);
+    arrowhead(end.x, end.y, Math.atan2(end.y - start.y, end.x - start.x), 7, name);
+  }
+}
+
+// Returns the middle of each row above a lane, from the nearest one.
+const rowsAbove = (lane) => Array.from({ length: lane.rows }, (_, row) => lane.base - (row + 1) * ROW + LINE / 2);
+
+// Adds a label beside the first of `points` that has space, with a dot on that point, and returns the point.
+function writeBeside(label, points) {
+  const inView = points.filter((point) => point.x >= LEFT && point.x <= width);
+  for (const offset of [0, -label.w]) {
+    const point = inView.find((dot) => write({ ...label, dot }, [[dot.x + offset, dot.y]]));
+    if (point) return point;
+  }
+}
+
+function labelMessage(entry) {
+  const rows = lanes.flatMap(rowsAbove);
+  const arrows = arrowsOf(entry).sort((a, b) => a.isLost - b.isLost);
+  for (const { start, end, isLost } of arrows) {
+    const points = rows
+      .map((y) => ({ y, part: (y - start.y) / (end.y - start.y) }))
+      .filter(({ part }) => part > 0 && part < 1)
+      .sort((a, b) => a.part - b.part)
+      .map(({ y, part }) => ({ x: start.x + part * (end.x - start.x), y }));
+    const receivers = new Set(arrows.filter((arrow) => arrow.isLost === isLost).map((arrow) => arrow.receiver));
+    const fate = run.end - entry.time < IN_FLIGHT_MAX ? ", in flight" : ", not received";
+    const text = `${entry.label} →${[...receivers]}${isLost ? fate : ""}`;
+    if (writeBeside(measure([{ text }], { fill: "veil", ink: "ink" }), points)) return;
+  }
+}
+
+function labelEvent(entry) {
+  const lane = run.lanes[entry.lane];
+  // The lane already shows a fault or a mark.
+  const isShown = entry.kind === "fault" || run.marks.some((mark) => mark.lines.some(({ text }) => text === entry.text));
+  if (isShown) return;
+  const label = measure([{ text: entry.text }], { fill: "veil", ink: "link" }, EVENT_TEXT_MAX);
+  const point = writeBeside(label, rowsAbove(lane).map((y) => ({ x: x(entry.time), y })));
+  if (point) stroke(`M${point.x},${point.y} V${lane.y - lane.bar / 2}`, "link", 1, [1, 2]);
+}
+
+// Labels the painted events while there is space: first those that explain the violation, and the latest first.
+function labelEntries() {
+  const rank = (entry) => (explaining.has(entry) ? 4 : 0) + (isNotable(entry) ? 2 : 0) + (entry.to.length ? 1 : 0);
+  const entries = drawn.map(([, , index]) => run.entries[index]).sort((a, b) => rank(b) - rank(a) || b.time - a.time);
+  // In an overview, more labels would hide the story.
+  const isOverview = entries.filter((entry) => entry.to.length).length * BAND > width - LEFT;
+  for (const entry of entries.slice(0, LABELLED_MAX)) {
+    if (isOverview && !explaining.has(entry) && !(isNotable(entry) && entry.to.length)) continue;
+    if (entry.to.length) labelMessage(entry);
+    else if (isNotable(entry)) labelEvent(entry);
   }
 }
 
 function drawEntries() {
-  const visible = [...run.entries.keys()].filter((index) => isInView(run.entries[index].time));
+  const visible = listEntriesInView().filter((index) => lanes.includes(run.lanes[run.entries[index].lane]));
+  const bandOf = (index) => Math.floor(x(run.entries[index].time) / BAND);
+  const counts = new Map();
+  for (const band of visible.map(bandOf)) counts.set(band, (counts.get(band) ?? 0) + 1);
+  const isCrowded = (index) => counts.get(bandOf(index)) > BAND_EVENTS_MAX;
+  $("omitted").hidden = !visible.some(isCrowded);
   const matches = new Set(found), columns = new Set();
   for (const index of visible) {
     const entry = run.entries[index];
     const [at, lane] = [x(entry.time), run.lanes[entry.lane]];
     const isFound = matches.has(index) || index === selected;
-    if (entry.kind === "routine" && visible.length > ROUTINE_MAX && !isFound) continue;
+    if (!isNotable(entry) && isCrowded(index) && !isFound) continue;
     // Draw at most one event of a kind per lane, route and pair of pixel columns.
     const route = entry.to.map(([to, arrival]) => `${to} ${arrival === null}`);
-    const column = `${entry.lane} ${at >> 1} ${entry.kind} ${isFound} ${route}`;
-    if (columns.has(column) && index !== selected) continue;
+    const column = `${entry.lane} ${at >> 1} ${entry.kind} ${isFound} ${route} ${isFound || entry.label}`;
+    if (columns.has(column) && index !== selected && !explaining.has(entry)) continue;
     columns.add(column);
     const isProminent = isFound || entry.kind === "fault" || entry.kind === "cited";
-    drawEntry(entry, isFound ? "found" : entry.kind, isProminent ? 2 : 1);
+    const kind = entry.kind === "routine" && explaining.has(entry) ? "rare" : entry.kind;
+    drawEntry(entry, isFound ? "found" : kind, isProminent ? 2 : 1);
     if (entry.kind === "fault") arrowhead(at, lane.y - lane.bar / 2, Math.PI / 2, 10, "fault");
     if (index === selected) stroke(rectangle(at - 9, lane.y - lane.bar / 2 - 6, 18, lane.bar + 12), "found", 2);
     drawn.push([at, lane.y, index]);
@@ -301,15 +428,16 @@ function drawLink(link, index) {
   const segments = points.slice(1).map((point, i) => [points[i], point]).sort((a, b) => length(b) - length(a));
   const places = segments.flatMap(([a, b]) =>
     [0.5, 0.3, 0.7, 0.1, 0.9].map((part) => [a[0] + (b[0] - a[0]) * part - label.w / 2, a[1] + (b[1] - a[1]) * part]));
-  write(label, places.filter(([left]) => left >= LEFT));
+  write(label, places);
 }
 
 function drawNames() {
   context.clearRect(0, 0, LEFT, height);
+  if (compressed.length) labels.push({ ...measure([{ text: "compressed time" }], { ink: "dim" }), x: 0, y: AXIS });
   for (const lane of lanes) {
     const isCited = run.marks.some((mark) => run.lanes[mark.lane] === lane);
     const label = measure([{ text: lane.name }], { ink: isCited ? "cited" : "ink" }, LEFT - 2 * PADDING);
-    labels.push({ ...label, x: 0, y: lane === plan ? lane.top + PADDING : lane.y - LINE / 2 });
+    labels.push({ ...label, x: 0, y: lane.y - LINE / 2 });
   }
 }
 
@@ -317,6 +445,7 @@ function paintLabel(label) {
   const box = rectangle(label.x, label.y, label.w, label.h);
   if (label.fill) fill(box, label.fill);
   if (label.border) stroke(box, label.border);
+  if (label.dot) fill(rectangle(label.dot.x - 2, label.dot.y - 2, 4, 4), label.ink);
   label.lines.forEach(({ number, text }, row) => {
     const top = label.y + row * ROW;
     if (number) {
@@ -338,16 +467,16 @@ function draw() {
   drawStall();
   drawAxis();
   for (const lane of lanes) stroke(`M0,${lane.top + 0.5} H${width}`, "rule");
-  if (run.plan.length) drawPlan();
-  run.lanes.forEach(drawLane);
+  lanes.forEach(drawLane);
   drawEntries();
-  run.lanes.forEach(drawCallouts);
+  lanes.forEach(drawCallouts);
   for (const box of run.marks.map(markBox)) {
     const path = rectangle(box.x, box.y, box.w, box.h);
     stroke(path, "page", 2);
     fill(path, "cited");
   }
   run.links.forEach(drawLink);
+  labelEntries();
   drawNames();
   labels.forEach(paintLabel);
   canvas.dispatchEvent(new Event("drawn"));

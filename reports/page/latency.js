@@ -16,14 +16,18 @@ let points = [];
 const plotX = (time) => LEFT + clamp(time / run.end, 0, 1) * (width - LEFT - PLOT_MARGIN);
 const plotTime = (px) => clamp((px - LEFT) / (width - LEFT - PLOT_MARGIN), 0, 1) * run.end;
 
-function formatLatency(us) {
-  const [unit, size] = [["s", 1e6], ["ms", 1e3], ["µs", 1]].find(([, size]) => us >= size);
-  return `${+(us / size).toPrecision(3)} ${unit}`;
+// Returns the round times of the run, at least 100 pixels apart.
+function ticks() {
+  const least = (run.end * 100) / (width - LEFT);
+  const step = [1, 2, 5, 10].map((n) => n * 10 ** Math.floor(Math.log10(least))).find((size) => size >= least);
+  return Array.from({ length: Math.floor(run.end / step) + 1 }, (_, tick) => tick * step);
 }
 
 // Returns the rows above the plot: one for each kind of fault, and one for servers that are down.
 function faultStrips() {
-  const begun = run.plan.filter((it) => it.from <= run.end);
+  const begun = run.faults
+    .filter((fault) => fault.kind)
+    .map((fault) => ({ ...fault, text: `${run.lanes[fault.lane].name}: ${fault.lines[0]}` }));
   const kinds = [...new Set(begun.map((it) => it.kind))];
   const rows = kinds.map((name) => ({ name, ink: "fault", intervals: begun.filter((it) => it.kind === name) }));
   // A server that is down from the start is a spare.
@@ -71,9 +75,10 @@ function drawLatency() {
   const plotY = (latency) => bottom - ((Math.log10(latency) - low) / (high - low)) * (PLOT_HEIGHT - PLOT_MARGIN);
   for (let power = low; power <= high; power++) {
     rule(plotY(10 ** power));
-    caption(formatLatency(10 ** power), LEFT - GAP, plotY(10 ** power), "right");
+    caption(formatDuration(10 ** power), LEFT - GAP, plotY(10 ** power), "right");
   }
-  for (const { time, text } of ticks(0, run.end)) {
+  for (const time of ticks()) {
+    const text = formatTime(time);
     paint(rectangle(Math.round(plotX(time)), top, 1, PLOT_HEIGHT + PADDING), "rule");
     caption(text, Math.min(plotX(time), width - pen.measureText(text).width / 2), bottom + STRIP, "center");
   }
@@ -99,7 +104,7 @@ function drawLatency() {
 }
 
 function frameView() {
-  const [left, right] = view.map(plotX);
+  const [left, right] = view.map(scale.time).map(plotX);
   Object.assign($("frame").style, { left: `${left}px`, width: `${right - left}px`, bottom: `${AXIS}px` });
 }
 
@@ -110,7 +115,7 @@ function pointedAt({ offsetX, offsetY }) {
   const distance = (point) => Math.hypot(point.x - offsetX, point.y - offsetY);
   const near = points.filter((point) => distance(point) < GAP).sort((a, b) => distance(a) - distance(b));
   return near.slice(0, 1).map(({ operation: { from, until, lane, result, latency } }) =>
-    ({ from, until, text: `${lane.name}: ${result} after ${formatLatency(latency)}` }));
+    ({ from, until, text: `${lane.name}: ${result} after ${formatDuration(latency)}` }));
 }
 
 // A run without operations has no plot.
@@ -126,7 +131,8 @@ if (plot) {
       return;
     }
     brush.moved ||= Math.abs(brush.from - event.offsetX) > 3;
-    if (brush.moved) show(plotTime(Math.min(brush.from, event.offsetX)), plotTime(Math.max(brush.from, event.offsetX)));
+    const ends = [brush.from, event.offsetX].map(plotTime).map(scale.position);
+    if (brush.moved) show(Math.min(...ends), Math.max(...ends));
   });
   plot.addEventListener("pointerup", (event) => {
     if (!brush) return;

@@ -27,7 +27,7 @@ pub fn junit(summary: &SweepSummary) -> String {
     };
     test("all runs completed", &result);
     for failure in &summary.failures {
-        let text = escape(&failure.to_string());
+        let text = escape(&describe(summary, failure));
         let result = if failure.known {
             format!("<skipped>{text}</skipped>")
         } else {
@@ -40,7 +40,7 @@ pub fn junit(summary: &SweepSummary) -> String {
 }
 
 /// Returns GitHub Actions annotations: an error for each failure and for missing runs, and a notice
-/// for each known failure and each failure that no longer occurs.
+/// for each known failure.
 pub fn annotations(summary: &SweepSummary) -> String {
     let line = |level: &str, title: &str, text: &str| {
         let text = text
@@ -53,16 +53,24 @@ pub fn annotations(summary: &SweepSummary) -> String {
     };
     let of_failure = |failure: &Failure| {
         let level = if failure.known { "notice" } else { "error" };
-        line(level, &failure.signature, &failure.to_string())
+        line(level, &failure.heading, &describe(summary, failure))
     };
     let mut lines = String::new();
     if !summary.is_complete() {
         lines += &line("error", "runs are missing", &missing_runs(summary));
     }
     lines.extend(summary.failures.iter().map(of_failure));
-    let absent = summary.absent.iter();
-    lines.extend(absent.map(|absent| line("notice", "not seen", &absent.to_string())));
+    for absent in summary.describe_absent() {
+        lines += &line("notice", "not seen", &absent);
+    }
     lines
+}
+
+fn describe(summary: &SweepSummary, failure: &Failure) -> String {
+    format!(
+        "{failure}\n           simulator at commit {}",
+        summary.commit
+    )
 }
 
 fn missing_runs(summary: &SweepSummary) -> String {
@@ -72,6 +80,7 @@ fn missing_runs(summary: &SweepSummary) -> String {
             Some(n) => format!("{n} runs are missing; to continue: {command}"),
             None => format!("a shard is missing or has ended early; to continue: {command}"),
         })
+        .map(|line| summary.with_commit(&line))
         .chain(summary.other_gaps())
         .collect();
     lines.join("\n")
@@ -95,7 +104,7 @@ mod tests {
             kept_by_fault: Default::default(),
             replay: "100%".into(),
             kept: Vec::new(),
-            seen: None,
+            heading: signature.into(),
             advice: None,
             known,
         }
@@ -119,7 +128,7 @@ mod tests {
             panic!("expected two lines: {lines}");
         };
         assert!(
-            new.starts_with("::error title=") && new.ends_with("100%25"),
+            new.starts_with("::error title=") && new.contains("100%25%0A"),
             "{new}"
         );
         assert!(

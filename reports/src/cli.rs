@@ -7,7 +7,7 @@ use crate::rundir::{Error, RunDir, Verdict, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
-use crate::{at, ci, html, nightly, output, sweep_page, timeline};
+use crate::{at, ci, html, output, sweep_page, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -111,7 +111,6 @@ impl RunArguments {
         if let Some(file) = &self.out {
             let page = html::page(&run, &lanes, &summary);
             fs::write(file, page).map_err(|error| Error::output_file(file, error))?;
-            print_error(&format!("page       {}", file.display()));
         }
         let text = match (self.at, self.window()) {
             (Some(time), _) => {
@@ -134,7 +133,13 @@ impl RunArguments {
             }
             (None, None) => summary.text(),
         };
-        print(&text)
+        print(&text)?;
+        match &self.out {
+            Some(file) if self.json => print_error(&format!("page       {}", file.display())),
+            Some(file) => print(&format!("\npage       {}\n", file.display()))?,
+            None => {}
+        }
+        Ok(())
     }
 }
 
@@ -143,13 +148,6 @@ pub struct MergeArguments {
     /// The results of `sweep`: its --out directory, or files in it. Directories are searched recursively.
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
-    /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
-    /// and this run is added to it.
-    #[arg(long, value_name = "FILE", requires = "nightly_run")]
-    history: Option<PathBuf>,
-    /// The name of this nightly run in the history. An entry with the same name is replaced.
-    #[arg(long, value_name = "NAME", requires = "history")]
-    nightly_run: Option<String>,
     /// Accept the known failures listed in FILE, one signature per line, as printed after "1 x". A
     /// missing file counts as an empty list.
     #[arg(long, value_name = "FILE")]
@@ -175,13 +173,8 @@ impl MergeArguments {
             output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
         }
         let mut summary = merge(&self.paths, |_, _| ())?;
-        let known = self.known.as_deref().map(nightly::listed).transpose()?;
-        let earlier = match (&self.history, &self.nightly_run) {
-            (Some(file), Some(name)) => Some(nightly::record(file, summary.nightly_run(name))?),
-            _ => None,
-        };
-        if earlier.is_some() || known.is_some() {
-            summary.compare(&earlier.unwrap_or_default(), &known.unwrap_or_default());
+        if let Some(path) = &self.known {
+            summary.accept_known(&read_known_failures(path)?);
         }
         let text = if self.json {
             summary.to_json() + "\n"
@@ -198,6 +191,21 @@ impl MergeArguments {
         }
         Ok(summary.exit_code())
     }
+}
+
+/// Reads one signature per line, with `#` starting a comment line. A missing file is an empty list.
+fn read_known_failures(path: &Path) -> Result<Vec<String>, Error> {
+    let text = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        Err(error) => return Err(Error::file(path, format!("{error}; expected a text file"))),
+    };
+    Ok(text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(str::to_string)
+        .collect())
 }
 
 #[derive(Args, Debug)]

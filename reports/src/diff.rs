@@ -15,9 +15,9 @@ const RUNS_LISTED: usize = 8;
 #[derive(Debug, Serialize)]
 pub struct Difference {
     pub old: SweepSummary,
-    /// The summary of the new sweep. The `seen` field of each of its failures records whether `old`
-    /// has that failure too.
     pub new: SweepSummary,
+    /// Failures that only `new` has.
+    pub added: Vec<Failure>,
     /// Failures that only `old` has.
     pub gone: Vec<Failure>,
     /// The number of runs that are in both sweeps.
@@ -118,7 +118,7 @@ impl Difference {
         let mut in_both = 0;
         let mut changed = Vec::new();
         let mut differences = BTreeMap::new();
-        let mut new = merge(&[new_path], |sweep, run| {
+        let new = merge(&[new_path], |sweep, run| {
             new_starts.insert(RunKey::of_open_start(sweep, run));
             if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
@@ -135,16 +135,10 @@ impl Difference {
             }
         })?;
         changed.sort();
-        new.compare(&[old.nightly_run(&old_path.display().to_string())], &[]);
-        // `gone` already lists the failures that only `old` has, with more detail.
-        new.absent.clear();
-        for index in 0..new.failures.len() {
-            if is_only_in(&new.failures[index], &new, &old) {
-                new.failures[index].seen = None;
-            }
-        }
+        let is_added = |failure: &&Failure| is_only_in(failure, &new, &old);
         let is_gone = |failure: &&Failure| is_only_in(failure, &old, &new);
         Ok(Difference {
+            added: new.failures.iter().filter(is_added).cloned().collect(),
             gone: old.failures.iter().filter(is_gone).cloned().collect(),
             old,
             new,
@@ -158,8 +152,7 @@ impl Difference {
     /// Returns 1 if the failures differ or any run changed, like `diff`. Otherwise returns 3 if
     /// a run could not be compared, and 0 if every run was.
     pub fn exit_code(&self) -> u8 {
-        let mut failures = self.new.failures.iter();
-        let is_same = self.gone.is_empty() && failures.all(|failure| failure.seen.is_some());
+        let is_same = self.gone.is_empty() && self.added.is_empty();
         if !is_same || !self.changed.is_empty() {
             1
         } else if self.gaps().is_empty() {
@@ -202,6 +195,9 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.new)?;
         writeln!(f, "before     {}", self.old.speed())?;
+        for failure in &self.added {
+            writeln!(f, "new        {} x {}", failure.count, failure.signature)?;
+        }
         for failure in &self.gone {
             writeln!(f, "gone       {failure}")?;
         }

@@ -14,6 +14,7 @@ use strum::VariantArray;
 
 const STYLE: &str = include_str!("../page/page.css");
 const SCRIPT: &str = concat!(
+    include_str!("../page/scale.js"),
     include_str!("../page/draw.js"),
     include_str!("../page/latency.js"),
     include_str!("../page/controls.js")
@@ -38,9 +39,12 @@ const CONTROLS: &str = r#"<h2>Servers and clients</h2>
 <button data-key="p">previous (p)</button> <button data-key="n">next (n)</button>
 </div>
 <canvas id="picture" role="img" aria-label="servers and clients over time"></canvas>
+<p id="omitted">Routine messages and events are hidden where they are crowded. Zoom in to see them.</p>
 "#;
 
-const HINTS: &str = r#"<p>Grey arrows are messages, and dashed lines are lost messages.
+const HINTS: &str = r#"<p>Time is not to scale: events are spread out, and the axis is hatched where time is compressed.
+Arrows are messages, and dashed ones had not arrived at the end. Heartbeats and snapshot chunks are not recorded.
+Blue labels are other events. Lanes without events in view are hidden.
 Scroll or click a number in the verdict to zoom, and drag to pan. The up and down keys step through the events below.</p>
 <div id="words" role="status"></div>
 "#;
@@ -106,6 +110,9 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
     for (name, text) in summary.meaning() {
         *out += &format!("<p>{name}: {}</p>\n", prose(text));
     }
+    let seed = outcome.seed;
+    let commit = escape(&run.commit);
+    *out += &format!("<p>seed {seed}, simulator at commit <code>{commit}</code></p>\n");
 }
 
 /// Escapes text, and renders its spans between backticks as code. If a backtick is unpaired, all of
@@ -135,7 +142,7 @@ fn write_latency(out: &mut String, lanes: &Lanes) {
         let name = result.name();
         *out += &format!("<span><i class=\"{name}-point\"></i>{count} {name}</span>");
     }
-    out.push_str("<span><i class=\"shade\"></i>fault, as planned</span>");
+    out.push_str("<span><i class=\"shade\"></i>fault</span>");
     out.push_str("<span><i class=\"frame\"></i>range of the diagram</span></div>\n");
     out.push_str(LATENCY_HINTS);
 }
@@ -181,11 +188,12 @@ fn write_legend(out: &mut String, run: &Run, lanes: &Lanes) {
 fn write_timeline(out: &mut String, lanes: &Lanes, diagram: &Diagram) {
     if !lanes.timeline.is_empty() {
         out.push_str(
-            "<h2>Before the violation</h2>\n<div class=\"scroll\">\n<table id=\"timeline\">\n",
+            "<h2>Before the violation</h2>\n\
+             <p>These are selected events. Click one, and zoom in, to see the others around it.</p>\n\
+             <div class=\"scroll\">\n<table id=\"timeline\">\n",
         );
-        for index in &lanes.timeline {
-            let entry = &lanes.entries[*index];
-            let index = diagram.entry_index(*index);
+        for (origin, index) in lanes.timeline.iter().zip(&diagram.timeline) {
+            let entry = &lanes.entries[*origin];
             let class = if entry.evidence {
                 " class=\"evidence\""
             } else {
@@ -249,6 +257,7 @@ mod tests {
             assert!(!page.contains(outside), "{outside}");
         }
         assert!(page.contains("invalid: P5 monotonic-reads"));
+        assert!(page.contains("commit <code>c0ffee</code>"));
     }
 
     #[test]
@@ -282,11 +291,11 @@ mod tests {
             ("outcome.json", "abc"),
             ("outcome.json", "P5 monotonic-reads"),
             ("outcome.json", "kill"),
-            ("scenario.toml", "isolate"),
             ("scenario.toml", "mix"),
         ] {
             dir.replace(file, &format!("\"{text}\""), &quoted);
         }
+        dir.put("revision", HOSTILE);
         let page = whole_page(&dir);
         assert!(!page.contains(HOSTILE), "{page}");
         let scripts = page.matches("<script").count();
@@ -301,13 +310,14 @@ mod tests {
     fn extreme_times_are_rendered() {
         let dir = Directory::new();
         let max = u64::MAX.to_string();
-        let toml_max = format!("at_ms = {}", i64::MAX);
+        let toml_max = format!("warmup_ms = {}", i64::MAX);
         for (file, from, to) in [
             ("outcome.json", "4000000000", max.as_str()),
             ("events.jsonl", "3000000000", max.as_str()),
             ("events.jsonl", "\"epoch\":2", "\"epoch\":4294967295"),
             ("history.jsonl", "2100000000", max.as_str()),
-            ("scenario.toml", "at_ms = 1000", toml_max.as_str()),
+            ("scenario.toml", "warmup_ms = 1000", toml_max.as_str()),
+            ("trace.log", "kill 1000", &format!("kill {max}")),
         ] {
             dir.replace(file, from, to);
             assert!(whole_page(&dir).ends_with("</html>\n"));

@@ -8,7 +8,7 @@ use crate::elections::{Election, elections};
 use crate::read::Run;
 use crate::rundir::{Event, MachineNames, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use crate::system::{ClientRecord, Completion, RecordKind};
-use crate::timeline::{self, TimelineEntry};
+use crate::timeline::{self, Actor, TimelineEntry};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -51,8 +51,12 @@ pub enum State {
     Running,
     /// Recovering its state from disk.
     Recovering,
-    /// Has no leader, or is synchronising with one.
+    /// Has no leader.
     Looking,
+    /// A leader is elected, and agrees on a new epoch with its learners (Zab's phase 1).
+    Discovery,
+    /// The leader sends its history to its learners (Zab's phase 2).
+    Synchronising,
     Following,
     Observing,
     Leading,
@@ -73,6 +77,9 @@ pub struct Span {
     pub until: u64,
     pub epoch: Option<u32>,
     pub leader: Option<u16>,
+    /// How a learner is synchronised, such as `SNAP`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<&'static str>,
 }
 
 #[derive(Debug)]
@@ -122,10 +129,11 @@ impl Lanes {
             .max(last_record.unwrap_or(0))
             .max(1);
         let cluster = run.scenario.cluster;
-        let servers: Vec<ServerLane> = (1..=cluster.servers())
+        let mut servers: Vec<ServerLane> = (1..=cluster.servers())
             .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
         let entries = timeline::entries(run);
+        add_synchronisations(&mut servers, &entries, run);
         Lanes {
             timeline: timeline::choose(run, &entries),
             entries,
@@ -148,6 +156,7 @@ impl Span {
             until: from,
             epoch,
             leader,
+            method: None,
         }
     }
 }
@@ -237,12 +246,56 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
     lane
 }
 
+/// Divides the spans of discovery, because a server reports no role for synchronisation. That phase
+/// begins when the leader sends its first message, and when the learner receives it.
+fn add_synchronisations(servers: &mut [ServerLane], entries: &[TimelineEntry], run: &Run) {
+    for entry in entries {
+        let Some(method) = (run.vocabulary.sync_method)(&entry.text) else {
+            continue;
+        };
+        for lane in servers.iter_mut() {
+            let server = Actor::Server(lane.id);
+            if entry.who == server {
+                lane.end_discovery(entry.time, None);
+            }
+            for (receiver, arrival) in &entry.to {
+                if let Some(time) = arrival
+                    && *receiver == server
+                {
+                    lane.end_discovery(*time, Some(method));
+                }
+            }
+        }
+    }
+}
+
+impl ServerLane {
+    /// Begins the synchronisation, if the server is in discovery at `time`.
+    fn end_discovery(&mut self, time: u64, method: Option<&'static str>) {
+        let index = self.spans.partition_point(|span| span.until <= time);
+        if let Some(span) = self.spans.get_mut(index)
+            && span.state == State::Discovery
+        {
+            let next = Span {
+                state: State::Synchronising,
+                from: time,
+                method,
+                ..*span
+            };
+            span.until = time;
+            self.spans.insert(index + 1, next);
+            self.spans.retain(|span| span.from < span.until);
+        }
+    }
+}
+
 fn apply_event(spans: &mut Vec<Span>, event: &ServerEvent) {
     let (state, leader, epoch) = match event.event {
         Event::Role(role) => match role {
             Role::Running => (State::Running, None, None),
             Role::Recovering => (State::Recovering, None, None),
-            Role::Looking | Role::Electing { .. } => (State::Looking, None, None),
+            Role::Looking => (State::Looking, None, None),
+            Role::Electing { leader } => (State::Discovery, Some(leader), None),
             Role::Leading { epoch } => (State::Leading, None, Some(epoch)),
             Role::Following { leader, epoch } => (State::Following, Some(leader), Some(epoch)),
             Role::Observing { leader, epoch } => (State::Observing, Some(leader), Some(epoch)),
@@ -323,6 +376,24 @@ mod tests {
         ];
         assert_eq!(states, expected);
         assert_eq!(lanes.servers[0].processes, 2);
+    }
+
+    #[test]
+    fn leader_and_learner_pass_through_discovery_and_synchronisation() {
+        let dir = Directory::new();
+        let events = r#"{"time":10,"server":2,"process":1,"event":"role","role":"electing","leader":2}
+{"time":20,"server":3,"process":1,"event":"role","role":"electing","leader":2}
+{"time":40,"server":3,"process":1,"event":"received","from":2,"sent":30,"message":{"text":"Snapshot"}}
+"#;
+        dir.put("events.jsonl", events);
+        let lanes = dir.lanes();
+        for (index, time, method) in [(1, 30, None), (2, 40, Some("SNAP"))] {
+            let [_, discovery, sync] = lanes.servers[index].spans[..] else {
+                panic!("{:?}", lanes.servers[index]);
+            };
+            assert_eq!((discovery.state, discovery.until), (State::Discovery, time));
+            assert_eq!((sync.state, sync.method), (State::Synchronising, method));
+        }
     }
 
     #[test]

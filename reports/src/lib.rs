@@ -18,7 +18,6 @@ pub mod diff;
 pub mod elections;
 pub mod html;
 pub mod lanes;
-pub mod nightly;
 pub mod output;
 pub mod read;
 pub mod required_probes;

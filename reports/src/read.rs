@@ -2,7 +2,7 @@
 
 use crate::rundir::{
     EVENTS, EXPLANATION, Error, HISTORY, Outcome, REDUCED_TEXT, RunDir, SCENARIO, ServerEvent,
-    TraceEvent, Verdict,
+    TraceEvent, Verdict, commit_of,
 };
 use crate::scenario::Scenario;
 use crate::system::{ClientRecord, Interpreter, Meaning, Vocabulary};
@@ -13,6 +13,8 @@ use std::path::Path;
 pub struct Run {
     pub outcome: Outcome,
     pub scenario: Scenario,
+    /// The commit of the simulator that has recorded the run.
+    pub commit: String,
     /// The meaning of the violated property.
     pub meaning: Option<Meaning>,
     pub history: Vec<ClientRecord>,
@@ -36,7 +38,7 @@ pub struct Run {
 pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
     let dir = RunDir::open(dir)?;
     let mut scenario: Scenario = dir.scenario()?;
-    // The times of the plan count from the end of the warm-up, which a set-up delays.
+    // The fault phase begins at the end of the warm-up, which a set-up delays.
     scenario.phases.warmup_ms += dir.outcome()?.setup_ns / 1_000_000;
     if scenario.cluster.voters == 0 {
         return Err(dir
@@ -71,6 +73,7 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
     Ok(Run {
         outcome,
         scenario,
+        commit: commit_of(&dir.revision()).into(),
         meaning,
         history,
         events,

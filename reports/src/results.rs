@@ -112,6 +112,9 @@ pub struct SweepRun {
     /// The base name of the scenario file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
+    /// Whether each trigger that the scenario file sets has fired.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub file_triggers: BTreeMap<String, bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialRecord>,
     /// Whether the sweep's control run, which has the intensity 0, has the same failure.

@@ -371,6 +371,8 @@ fn letter(state: State) -> char {
         State::Running => '=',
         State::Recovering => 'r',
         State::Looking => '?',
+        State::Discovery => 'd',
+        State::Synchronising => 's',
         State::Following => 'f',
         State::Observing => 'o',
         State::Leading => 'L',

@@ -4,13 +4,14 @@
 //! shards find it.
 
 use crate::checks::Checks;
-use crate::nightly::{NightlyRun, Streak};
 use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{
-    Error, EventCounts, ExcusedStop, Identity, counted, counts, cpu_shares, ratio,
+    Check, Error, EventCounts, ExcusedStop, Identity, Outcome, commit_of, counted, counts,
+    cpu_shares, ratio,
 };
 use crate::search::{SearchSummary, SearchTally};
+use crate::timeline::printable;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 /// Maximum number of run directories kept per signature. Further ones add no information.
 const KEPT_PER_SIGNATURE: usize = 5;
+const HEADING_CHARS_MAX: usize = 240;
 const SEEDS_LISTED: usize = 8;
 const SHARDS_LISTED: usize = 8;
 const SCENARIOS_LISTED: usize = 3;
@@ -34,6 +36,8 @@ const ALWAYS_FAILS: &str = "every seed and a run without breakpoints fail in thi
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Failure {
     pub signature: String,
+    /// The check and the symptom of the first run, with the values that the signature masks.
+    pub heading: String,
     /// The line or the address in this build, in which failures with one signature differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<String>,
@@ -56,8 +60,6 @@ pub struct Failure {
     /// For a search, a run directory for each kind of fault that has led to the failure.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kept_by_fault: BTreeMap<String, String>,
-    /// The most recent streak of earlier nightly runs that had this failure.
-    pub seen: Option<Streak>,
     /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
     /// Why `verdict` is `unknown` although each run is `invalid`, and what to do.
@@ -86,18 +88,12 @@ pub struct Excused {
     pub stop: ExcusedStop,
 }
 
-/// A failure that did not occur, although the previous nightly run had it or it is listed as known.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Absent {
-    pub signature: String,
-    pub seen: Option<Streak>,
-    pub known: bool,
-}
-
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SweepSummary {
     /// The command line of each sweep, without the shard.
     pub commands: BTreeSet<String>,
+    /// The commit of the simulator, which all commands need.
+    pub commit: String,
     pub runs: u64,
     /// The number of missing runs, keyed by the command that completes them. An open sweep has no
     /// such number.
@@ -154,6 +150,9 @@ pub struct SweepSummary {
     /// For each scenario file that requires probes, how many of its runs reached them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_probes: BTreeMap<String, RequiredProbes>,
+    /// The triggers of scenario files that have fired in no run, each with its file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub idle_triggers: Vec<String>,
     #[serde(flatten)]
     pub checks: Checks,
     /// Messages delivered to servers, by type.
@@ -162,7 +161,8 @@ pub struct SweepSummary {
     pub messages_not_delivered: Vec<String>,
     /// Sorted by frequency, with known failures last.
     pub failures: Vec<Failure>,
-    pub absent: Vec<Absent>,
+    /// The signatures that are listed as known, and that no run had.
+    pub absent: Vec<String>,
     /// Sorted by frequency.
     #[serde(default)]
     pub excused: Vec<Excused>,
@@ -171,8 +171,6 @@ pub struct SweepSummary {
     pub notes: BTreeMap<String, u64>,
     /// The last error from writing a run directory.
     pub save_error: Option<String>,
-    /// Whether the summary was compared with earlier nightly runs.
-    pub compared: bool,
 }
 
 impl SweepSummary {
@@ -228,39 +226,36 @@ impl SweepSummary {
         serde_json::to_string(self).expect("a summary always serializes")
     }
 
-    /// Returns the entry for this sweep in the history of nightly runs.
-    pub fn nightly_run(&self, name: &str) -> NightlyRun {
-        let signatures = self.failures.iter().map(|f| f.signature.clone());
-        NightlyRun {
-            name: name.into(),
-            complete: self.is_complete(),
-            failures: signatures.collect(),
-        }
-    }
-
-    /// Records for each failure its most recent streak in the `earlier` nightly runs, and whether
-    /// it is listed in `known`.
-    pub fn compare(&mut self, earlier: &[NightlyRun], known: &[String]) {
-        self.compared = true;
+    /// Marks the failures with these signatures as known.
+    pub fn accept_known(&mut self, known: &[String]) {
+        self.absent = known.to_vec();
         for failure in &mut self.failures {
-            failure.seen = Streak::of(&failure.signature, earlier);
             failure.known |= known.contains(&failure.signature);
+            self.absent
+                .retain(|signature| *signature != failure.signature);
         }
         self.failures.sort_by_key(|failure| failure.known);
-        let of_earlier = earlier.iter().flat_map(|run| &run.failures);
-        let mut absent: BTreeSet<&String> = of_earlier.chain(known).collect();
-        for failure in &self.failures {
-            absent.remove(&failure.signature);
-        }
-        let absent = absent.into_iter().map(|signature| Absent {
-            signature: signature.clone(),
-            seen: Streak::of(signature, earlier),
-            known: known.contains(signature),
-        });
-        let was_open = |seen: &Streak| seen.until.is_none();
-        self.absent = absent
-            .filter(|absent| absent.known || absent.seen.as_ref().is_some_and(was_open))
-            .collect();
+    }
+
+    /// Describes each known failure that no run had.
+    pub(crate) fn describe_absent(&self) -> impl Iterator<Item = String> {
+        self.absent.iter().map(|signature| {
+            format!("{signature}\n           is a known failure; remove it from the list once it is fixed")
+        })
+    }
+
+    /// Appends the commit to a command as a comment, because a seed has another run at another commit.
+    pub(crate) fn with_commit(&self, command: &str) -> String {
+        format!("{command}   # simulator at commit {}", self.commit)
+    }
+
+    /// Formats one line for each failure that is not known, with the command that replays it.
+    pub fn format_replay_commands(&self) -> String {
+        self.failures
+            .iter()
+            .filter(|failure| !failure.known)
+            .map(|failure| format!("replay     {}\n", self.with_commit(&failure.replay)))
+            .collect()
     }
 }
 
@@ -290,6 +285,8 @@ pub struct Tally {
     coverage: BTreeMap<String, u64>,
     failures: BTreeMap<Identity, Vec<SweepRun>>,
     excused: BTreeMap<String, Excused>,
+    /// Whether each trigger of a scenario file has fired in some run.
+    file_triggers: BTreeMap<String, bool>,
 }
 
 impl Tally {
@@ -313,6 +310,7 @@ impl Tally {
             });
             self.parts.len() - 1
         });
+        self.summary.commit = commit_of(&sweep.revision).into();
         let places = &mut self.parts[part].places;
         places.insert(sweep.shard.0, place.to_path_buf());
         let interrupted = &mut self.parts[part].interrupted;
@@ -409,6 +407,11 @@ impl Tally {
             let file = run.scenario.clone().unwrap_or_default();
             s.required_probes.entry(file).or_default().add(outcome);
         }
+        for (trigger, has_fired) in &run.file_triggers {
+            let file = run.scenario.as_deref().unwrap_or_default();
+            let name = format!("{file}: {trigger}");
+            *self.file_triggers.entry(name).or_default() |= has_fired;
+        }
         s.checks.add(&self.parts[part].sweep.properties, outcome);
         count_each(&mut self.coverage, &run.coverage);
         s.save_error = run.save_error.clone().or(s.save_error.take());
@@ -461,6 +464,8 @@ impl Tally {
             .map(|it| it.sweep.command.clone())
             .collect();
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
+        self.file_triggers.retain(|_, has_fired| !*has_fired);
+        s.idle_triggers = self.file_triggers.into_keys().collect();
         s.searches = self.parts.iter().filter_map(Part::search).collect();
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
         s.files_not_run = self.parts.iter().flat_map(Part::files_not_run).collect();
@@ -582,6 +587,7 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     let identity = first.outcome.identity().unwrap_or(identity);
     Failure {
         signature: identity.to_string(),
+        heading: choose_heading(&identity, &first.outcome),
         position: identity.symptom.position(),
         verdict: verdict.into(),
         advice: is_unknown.then(|| advise_on_constant_failure(first)),
@@ -602,7 +608,25 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
             .filter_map(|run| run.dir)
             .take(KEPT_PER_SIGNATURE)
             .collect(),
-        seen: None,
+    }
+}
+
+/// Returns the signature if it masks nothing, because it may name frames that the evidence lacks.
+fn choose_heading(identity: &Identity, outcome: &Outcome) -> String {
+    let signature = identity.to_string();
+    if !signature.contains('#') {
+        return signature;
+    }
+    let mut text = match (&identity.check, outcome.evidence().first()) {
+        (Check::Property(property), Some(evidence)) => format!("{property}: {}", evidence.text),
+        _ => outcome.verdict.to_string(),
+    };
+    if let Some((end, _)) = text.char_indices().nth(HEADING_CHARS_MAX) {
+        text.replace_range(end.., "…");
+    }
+    match &identity.known {
+        Some(name) => printable(&format!("{name}: {text}")),
+        None => printable(&text),
     }
 }
 
@@ -789,6 +813,9 @@ impl fmt::Display for SweepSummary {
         for (file, probes) in listed {
             writeln!(f, "scenario   {file}: {probes}")?;
         }
+        for trigger in &self.idle_triggers {
+            writeln!(f, "trigger    {trigger} fired in no run")?;
+        }
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;
         }
@@ -813,16 +840,13 @@ impl fmt::Display for SweepSummary {
             )?;
         }
         for failure in &self.failures {
-            let name = match &failure.seen {
-                _ if failure.known => "known",
-                Some(Streak { until: None, .. }) => "open",
-                Some(Streak { until: Some(_), .. }) => "back",
-                None if self.compared => "new",
-                None => "failure",
-            };
+            let name = if failure.known { "known" } else { "failure" };
             writeln!(f, "{name:<10} {failure}")?;
         }
-        for absent in &self.absent {
+        if !self.failures.is_empty() || !self.not_run.is_empty() {
+            writeln!(f, "simulator  at commit {}", self.commit)?;
+        }
+        for absent in self.describe_absent() {
             writeln!(f, "{:<10} {absent}", "not seen")?;
         }
         if let Some(why) = &self.save_error {
@@ -851,24 +875,6 @@ impl fmt::Display for Failure {
         }
         if let Some(advice) = &self.advice {
             write!(f, "\n           the sweep is unknown: {advice}")?;
-        }
-        if let Some(seen) = &self.seen {
-            write!(f, "\n           {seen}")?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Absent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.signature)?;
-        if let Some(seen) = &self.seen {
-            write!(f, "\n           {seen}")?;
-        }
-        if self.known {
-            let advice =
-                "is in the list of known failures; remove it from the list once it is fixed";
-            write!(f, "\n           {advice}")?;
         }
         Ok(())
     }
@@ -1089,7 +1095,6 @@ mod tests {
             fs::write(&path, content).unwrap();
             let summary = merged().unwrap();
             assert_eq!(summary.exit_code(), 3);
-            assert!(!summary.nightly_run("1").complete);
             for text in [summary.to_string(), junit(&summary), annotations(&summary)] {
                 assert!(text.contains("results-0-of-2.jsonl: has no"), "{text}");
             }
@@ -1101,32 +1106,40 @@ mod tests {
     fn failure_passes_only_if_listed_as_known() {
         let why = "nothing committed".to_string();
         let mut runs: Vec<SweepRun> = (1..9).map(|seed| run(seed, stale(seed))).collect();
-        let earlier = [summary(runs.clone()).nightly_run("yesterday")];
         runs.push(run(9, Verdict::Vacuous { why }));
         let mut now = summary(runs);
         let signatures: Vec<String> = now.failures.iter().map(|f| f.signature.clone()).collect();
-        now.compare(&earlier, &[]);
-        let text = now.to_string();
+        now.accept_known(&["P9: a typing error".into()]);
         assert_eq!(now.exit_code(), 1);
-        assert!(
-            text.contains("open       8 x") && text.contains("new        1 x"),
-            "{text}"
-        );
-        now.compare(&earlier, &signatures[..1]);
+        assert_eq!(now.absent, ["P9: a typing error"]);
+        now.accept_known(&signatures[..1]);
         assert_eq!(now.exit_code(), 3, "{now}");
-        assert!(now.failures[1].known && now.to_string().contains("since yesterday"));
-        now.compare(&earlier, &signatures);
+        assert!(now.failures[1].known && now.absent.is_empty());
+        now.accept_known(&signatures);
         assert_eq!(now.exit_code(), 0);
     }
 
     #[test]
-    fn earlier_or_known_failure_that_does_not_occur_is_reported_as_absent() {
-        let earlier = [summary(vec![run(1, stale(1))]).nightly_run("yesterday")];
-        let mut now = summary((1..10).map(|seed| run(seed, Verdict::Valid)).collect());
-        now.compare(&earlier, &["P9: a typing error".into()]);
-        let absent = now.absent.iter().map(|absent| absent.signature.as_str());
-        let stale = stale(1).signature();
-        assert_eq!(absent.collect::<Vec<_>>(), [&stale, "P9: a typing error"]);
-        assert_eq!(now.exit_code(), 0);
+    fn every_format_names_the_commit_and_a_heading_has_real_values() {
+        let summary = summary(vec![run(3, stale(3))]);
+        assert_eq!(summary.failures[0].heading, "P5: session 3 read old data");
+        for text in [
+            summary.to_string(),
+            summary.format_replay_commands(),
+            junit(&summary),
+            annotations(&summary),
+        ] {
+            assert!(text.contains("at commit abc"), "{text}");
+        }
+    }
+
+    #[test]
+    fn trigger_is_idle_only_if_it_fired_in_no_run() {
+        let runs = (1..10).map(|seed| SweepRun {
+            scenario: Some("a.toml".into()),
+            file_triggers: [("rare".into(), seed == 4), ("never".into(), false)].into(),
+            ..run(seed, Verdict::Valid)
+        });
+        assert_eq!(summary(runs.collect()).idle_triggers, ["a.toml: never"]);
     }
 }

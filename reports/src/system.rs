@@ -36,6 +36,8 @@ pub trait Interpreter {
             subjects: |_| Vec::new(),
             changes: |_| Vec::new(),
             requests: |_| Vec::new(),
+            message_label: |text| text.trim_start_matches("sends ").into(),
+            sync_method: |_| None,
             client_properties: &[],
             liveness_properties: &[],
         }
@@ -58,6 +60,10 @@ pub struct Vocabulary {
     /// Finds the sessions and requests that a text names. A timeline includes every request that the
     /// verdict names.
     pub requests: fn(&str) -> Vec<RequestName>,
+    /// Shortens the text of a message to the label of its arrow.
+    pub message_label: fn(&str) -> String,
+    /// If the message with this text begins the synchronisation of a learner, names the method.
+    pub sync_method: fn(&str) -> Option<&'static str>,
     /// The properties to whose violations the election of the current leader is irrelevant.
     pub client_properties: &'static [&'static str],
     /// The properties whose violations concern a stuck server, although they cite no stall.

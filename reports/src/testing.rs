@@ -29,12 +29,6 @@ bare_quorum = false
 [[workloads]]
 kind = "mix"
 clients = 2
-[[plan]]
-at_ms = 1000
-for_ms = 500
-[plan.fault]
-kind = "isolate"
-target = "leader"
 "#;
 
 const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","symptom":{"kind":"message","text":""},"property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"faults_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
@@ -76,6 +70,7 @@ const TRACE: &str = "# 2 older lines were dropped
         0.000000  s3          start       1 0 0
         0.000001  c0          dial        2 2181 0
      2000.000000  s1          kill        1 0 0
+     2000.000000  s1          injection   kill 1000
      3000.000000  s1          start       2 0 0
 ";
 
@@ -88,6 +83,7 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
             ..Outcome::new(seed)
         },
         scenario: None,
+        file_triggers: Default::default(),
         coverage: Vec::new(),
         replay: format!("replay {seed}"),
         dir: None,
@@ -137,8 +133,9 @@ impl Interpreter for Records {
                 };
                 text.split(' ').filter_map(parse).collect()
             },
-            client_properties: &[],
+            sync_method: |text| (text == "Snapshot").then_some("SNAP"),
             liveness_properties: &["Progress"],
+            ..Generic.vocabulary()
         }
     }
 }
@@ -162,6 +159,7 @@ impl Directory {
         let hostile = &quoted[1..quoted.len() - 1];
         for (file, text) in [
             ("version", "2\n"),
+            ("revision", "c0ffee-1234\n"),
             ("scenario.toml", SCENARIO),
             ("outcome.json", OUTCOME),
             ("history.jsonl", HISTORY),

@@ -13,8 +13,8 @@ mod requests;
 use crate::read::Run;
 pub use crate::rundir::EntryKind;
 use crate::rundir::{
-    self, Citation, Event, Evidence, MachineNames, Role, ServerEvent, Source, Statement, Topic,
-    TraceDetail, TraceEvent, TraceKind, Verdict,
+    self, Citation, Event, Evidence, Injection, MachineNames, Role, ServerEvent, Source, Statement,
+    Topic, TraceDetail, TraceEvent, TraceKind, Verdict,
 };
 use crate::system::{ClientRecord, RecordKind};
 use serde::{Serialize, Serializer};
@@ -84,6 +84,9 @@ pub struct TimelineEntry {
     pub kind: EntryKind,
     #[serde(skip)]
     pub topic: Topic,
+    /// The fault of which this event is the first effect.
+    #[serde(skip)]
+    pub injection: Option<Injection>,
 }
 
 /// Writes a receiving server as its id.
@@ -110,6 +113,7 @@ impl TimelineEntry {
             is_pinned: false,
             kind,
             topic,
+            injection: None,
         }
     }
 
@@ -208,7 +212,18 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
     let mut all: Vec<TimelineEntry> = run.events.iter().filter_map(of_server).collect();
     let servers = run.scenario.cluster.servers();
     let mut last_stop = None;
+    // The entries before this index cannot be effects of the next injection.
+    let mut explained = all.len();
     for event in &run.trace {
+        if let Some(injection) = Injection::of(event)
+            && let Some(hit) = who(event)
+        {
+            let later = all[explained..].partition_point(|entry| entry.time < event.time);
+            let mut effects = all.split_off(explained + later);
+            explain_fault(&mut effects, event.time, hit, injection);
+            all.append(&mut effects);
+            explained = all.len();
+        }
         let place = Some((event.time, &event.host));
         if event.kind == TraceKind::Stop {
             last_stop = place;
@@ -232,6 +247,28 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
     // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
     all.sort_by_key(|entry| (entry.time, entry.is_lost()));
     merged(all)
+}
+
+/// Adds an injection to the first of its effects, so that a fault and its trigger are one event.
+fn explain_fault(effects: &mut Vec<TimelineEntry>, time: u64, hit: Actor, injection: Injection) {
+    let first = (0..effects.len())
+        .filter(|index| effects[*index].is_fault() && effects[*index].to.is_empty())
+        .min_by_key(|index| {
+            let effect = &effects[*index];
+            (effect.who != hit, effect.kind == EntryKind::Repetition)
+        });
+    let first = first.unwrap_or_else(|| {
+        // For example, the server was already paused.
+        let statement = Statement::new(EntryKind::Repetition, format!("fault: {}", injection.kind));
+        effects.push(TimelineEntry::new(time, hit, statement.about(Topic::Fault)));
+        effects.len() - 1
+    });
+    let effect = &mut effects[first];
+    if !injection.cause.is_empty() {
+        effect.text += &format!(" ({})", injection.cause);
+        effect.kind = EntryKind::Rare;
+    }
+    effect.injection = Some(injection);
 }
 
 /// Returns the raw traffic to servers, for systems that do not report their messages.
@@ -524,6 +561,11 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         chosen.extend(datagrams.take(LAST_DATAGRAMS));
     }
     chosen.extend((0..all.len()).filter(|index| all[*index].is_pinned));
+    // Every fault of a shrunk run is a cause.
+    let injected = Vec::from_iter((0..all.len()).filter(|index| all[*index].injection.is_some()));
+    if injected.len() <= ENTRIES_MAX / 3 {
+        chosen.extend(injected);
+    }
     chosen.extend(causes::last_changes(run, all, &servers));
     chosen.extend(causes::last_events_of_stuck_servers(run, all, &servers));
     chosen.extend(causes::faults_of_named_files(run, all, &chosen));
@@ -774,6 +816,34 @@ mod tests {
             "{text}"
         );
         assert!(!text.contains("an old write"), "{text}");
+    }
+
+    #[test]
+    fn trigger_joins_the_effect_of_its_own_fault() {
+        let dir = Directory::new();
+        let trace = "1.000000 s3 fault is slow\n\
+                     2.000000 s3 pause 0 0 0\n\
+                     2.000000 s3 injection pause 5\n\
+                     2.000000 s2 kill 1 0 0\n\
+                     2.000000 s3 kill 1 0 0\n\
+                     2.000000 s3 injection kill 5 at a vote\n\
+                     3.000000 s1 injection stall 5 at a sync\n";
+        dir.put("trace.log", trace);
+        let faults: Vec<String> = dir
+            .lanes()
+            .entries
+            .iter()
+            .filter(|entry| entry.is_fault())
+            .map(|entry| format!("{} {}", entry.who, entry.text))
+            .collect();
+        let expected = [
+            "s3 fault: is slow",
+            "s3 is paused",
+            "s2 fault: is killed",
+            "s3 fault: is killed (at a vote)",
+            "s1 fault: stall (at a sync)",
+        ];
+        assert_eq!(faults, expected);
     }
 
     #[test]

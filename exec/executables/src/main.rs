@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 fn main() -> ExitCode {
-    gamekeeper_runner::build_info::set_commit(gamekeeper_version::commit!());
+    gamekeeper_runner::build_info::set_commit(gamekeeper_version::working_tree!());
     gamekeeper_executables::main()
 }
 

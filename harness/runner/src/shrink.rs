@@ -11,6 +11,7 @@
 //! and read back. A [`Limit`] ends the search early.
 
 use crate::System;
+use crate::build_info;
 use crate::plan::{Fault, Trigger};
 use crate::scenario::{Scenario, ScenarioFile};
 use gamekeeper_io::time::NS_PER_MS;
@@ -362,6 +363,7 @@ impl<S: System> Shrinker<'_, S> {
 pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str) -> String {
     let mut head = vec![
         format!("{HEADING} {origin}, in {} runs.", shrunk.runs),
+        format!("Simulator at commit {}.", build_info::commit()),
         format!("Fails as {}", shrunk.verdict.signature()),
     ];
     if let Verdict::Invalid { records, .. } = &shrunk.verdict {

@@ -89,10 +89,10 @@ impl<'a, S> Job<'a, S> {
         }
     }
 
-    fn scenario_file(&self) -> Option<&'a str> {
+    fn scenario_file(&self) -> Option<&'a Named> {
         match self {
-            Job::Seed(_, Some((name, _))) => Some(name),
-            Job::Seed(_, None) | Job::Trial(_) => None,
+            Job::Seed(_, named) => *named,
+            Job::Trial(_) => None,
         }
     }
 
@@ -410,14 +410,15 @@ fn run_one<S: System>(
 ) -> Result<(), String> {
     let number = job.number();
     let label = job.label();
-    let name = job.scenario_file();
+    let named = job.scenario_file();
+    let name = named.map(|(name, _)| name.as_str());
     let file = name.map(base_name);
     let part = lock(results).part;
     if lock(results).tally.has(part, number, file.as_deref()) {
         return Ok(());
     }
     let (scenario, trial, run) = match job {
-        Job::Seed(seed, named) => (scenario_of(system, options, named, seed)?, None, None),
+        Job::Seed(seed, _) => (scenario_of(system, options, named, seed)?, None, None),
         Job::Trial(trial) => (trial.scenario, Some(trial.record), trial.run),
     };
     let mut run = run.unwrap_or_else(|| system.run(&scenario, first_keep(system)));
@@ -431,6 +432,9 @@ fn run_one<S: System>(
     let mut result = SweepRun {
         outcome: run.outcome.clone(),
         scenario: file,
+        file_triggers: named
+            .map(|(_, content)| content.match_triggers(&scenario, &run.outcome))
+            .unwrap_or_default(),
         coverage: coverage(&scenario, &run.outcome),
         trial,
         fails_like_control: false,

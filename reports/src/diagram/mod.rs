@@ -3,11 +3,11 @@
 mod rows;
 mod violation;
 
-use crate::lanes::Lanes;
+use crate::lanes::{Lanes, State};
 use crate::read::Run;
-use crate::rundir::MachineNames;
 use crate::rundir::Topic;
-use crate::timeline::{EntryKind, TimelineEntry, us};
+use crate::timeline::{Actor, EntryKind, TimelineEntry, us};
+use gamekeeper_io::time::NS_PER_MS;
 use rows::Rows;
 use serde::Serialize;
 use violation::Violation;
@@ -18,23 +18,25 @@ const TEXT_CHARS_MAX: usize = 240;
 #[derive(Serialize)]
 pub struct Diagram {
     end: f64,
-    /// The planned faults of the kinds that were injected. The outcome does not record which faults
-    /// of a kind were skipped.
-    plan: Vec<Fault>,
+    faults: Vec<Fault>,
     lanes: Rows,
     entries: Vec<Entry>,
+    /// The indices in `entries` of the events that explain the violation.
+    pub timeline: Vec<usize>,
     #[serde(flatten)]
     pub violation: Violation,
-    /// For each of `entries`, its index in [`Lanes::entries`].
-    #[serde(skip)]
-    origins: Vec<usize>,
 }
 
+/// A fault on the machine that it has hit.
 #[derive(Serialize)]
 struct Fault {
-    kind: String,
-    #[serde(flatten)]
-    interval: Interval,
+    /// The kind, if the nemesis has logged it.
+    kind: Option<String>,
+    lane: usize,
+    from: f64,
+    until: f64,
+    /// The fault with its trigger, and then its other effects, such as lost writes.
+    lines: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -44,8 +46,9 @@ struct Interval {
     text: String,
 }
 
-/// An event: time, row, place, text, colour, and the rows that receive a message with the arrival
-/// times. It has no field names because a page may contain several hundred thousand events.
+/// An event: time, row, place, text, colour, and for a message the receiving rows with the arrival
+/// times, and the label. It has no field names because a page may contain several hundred thousand
+/// events.
 #[derive(Serialize)]
 struct Entry(
     f64,
@@ -54,37 +57,28 @@ struct Entry(
     String,
     &'static str,
     Vec<(usize, Option<f64>)>,
+    String,
 );
 
 impl Diagram {
     pub fn of(run: &Run, lanes: &Lanes) -> Diagram {
         let rows = Rows::of(run, lanes);
-        let (origins, entries) = (lanes.entries.iter().enumerate())
+        let (origins, entries): (Vec<usize>, _) = (lanes.entries.iter().enumerate())
             .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
-            .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, &lanes.names)?)))
+            .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, run)?)))
             .unzip();
-        let plan = (run.scenario.plan.iter().enumerate())
-            .filter(|(_, planned)| run.outcome.faults.contains_key(planned.kind()))
-            .filter_map(|(index, planned)| {
-                let span = run.scenario.span_of(index, &run.outcome)?;
-                Some(Fault {
-                    kind: planned.kind().into(),
-                    interval: Interval::new(span.start, span.end, planned.describe(&lanes.names)),
-                })
-            });
         Diagram {
             end: us(lanes.end),
-            plan: plan.collect(),
+            faults: collect_faults(run, lanes, &rows),
             violation: Violation::of(run, lanes, &rows),
             lanes: rows,
             entries,
-            origins,
+            timeline: lanes
+                .timeline
+                .iter()
+                .map(|index| origins.partition_point(|origin| origin < index))
+                .collect(),
         }
-    }
-
-    /// Converts an index in [`Lanes::entries`] to the index that the script uses.
-    pub fn entry_index(&self, origin: usize) -> usize {
-        self.origins.partition_point(|other| *other < origin)
     }
 }
 
@@ -99,10 +93,17 @@ impl Interval {
 }
 
 impl Entry {
-    fn of(entry: &TimelineEntry, rows: &Rows, names: &MachineNames) -> Option<Entry> {
+    fn of(entry: &TimelineEntry, rows: &Rows, run: &Run) -> Option<Entry> {
+        let names = &run.outcome.names;
+        let label = if entry.to.is_empty() {
+            String::new()
+        } else {
+            (run.vocabulary.message_label)(&entry.text)
+        };
         let colour = if entry.is_fault() {
             "fault"
-        } else if entry.evidence {
+        } else if entry.evidence && entry.to.is_empty() {
+            // The messages of a cited step are mostly bystanders.
             "cited"
         } else if entry.kind == EntryKind::Rare {
             "rare"
@@ -123,12 +124,90 @@ impl Entry {
             text,
             colour,
             to.collect(),
+            label,
         ))
     }
 }
 
+/// Groups the events of each fault, which have the same machine and time.
+fn collect_faults(run: &Run, lanes: &Lanes, rows: &Rows) -> Vec<Fault> {
+    let mut faults: Vec<Fault> = Vec::new();
+    for entry in lanes
+        .entries
+        .iter()
+        .filter(|entry| entry.is_fault() && is_drawn(entry))
+    {
+        let Some(lane) = rows.find(entry.who) else {
+            continue;
+        };
+        let from = us(entry.time);
+        let line = truncate(entry.text.trim_start_matches("fault: "));
+        let injection = entry.injection.as_ref();
+        // The initial offset of a clock is no fault.
+        if entry.time == 0 && injection.is_none() {
+            continue;
+        }
+        if let Some(last) = faults.last_mut()
+            && (last.lane, last.from) == (lane, from)
+            && injection.is_none()
+            && entry.topic != Topic::Kill
+        {
+            last.lines.push(line);
+            continue;
+        }
+        faults.push(Fault {
+            kind: injection.map(|injection| injection.kind.clone()),
+            lane,
+            from,
+            until: us(find_end_ns(entry, run, lanes)),
+            lines: vec![line],
+        });
+    }
+    faults
+}
+
+/// Returns when the fault that begins with this event has ended.
+fn find_end_ns(entry: &TimelineEntry, run: &Run, lanes: &Lanes) -> u64 {
+    let injection = entry.injection.as_ref();
+    // Another fault can end an outage or a pause early, which the server's lane has recorded.
+    if let Some(lane) = lanes
+        .servers
+        .iter()
+        .find(|lane| Actor::Server(lane.id) == entry.who)
+    {
+        if entry.topic == Topic::Kill
+            && let Some(outage) = lane
+                .spans
+                .iter()
+                .find(|span| span.from == entry.time && span.state == State::Down)
+        {
+            return outage.until;
+        }
+        if injection.is_some_and(|injection| injection.kind == "pause")
+            && let Some((_, until)) = lane.pauses.iter().find(|(from, _)| *from == entry.time)
+        {
+            return *until;
+        }
+    }
+    let for_ms = injection.map_or(0, |injection| injection.for_ms);
+    let planned_ns = entry.time.saturating_add(for_ms.saturating_mul(NS_PER_MS));
+    let phases = run.scenario.phases;
+    let healed_ns = phases
+        .warmup_ms
+        .saturating_add(phases.faults_ms)
+        .saturating_mul(NS_PER_MS);
+    // The end of the fault phase ends its faults too.
+    let limit_ns = if entry.time < healed_ns {
+        healed_ns
+    } else {
+        u64::MAX
+    };
+    planned_ns.min(limit_ns).min(lanes.end)
+}
+
 fn is_drawn(entry: &TimelineEntry) -> bool {
-    entry.evidence || entry.kind != EntryKind::Repetition
+    let is_message = !entry.to.is_empty() && !entry.is_fault();
+    entry.evidence || entry.kind != EntryKind::Repetition || is_message || entry.injection.is_some()
 }
 
 fn truncate(text: &str) -> String {

@@ -119,10 +119,14 @@ impl Row {
         let epoch_noun = lanes.epoch_noun;
         let spans = lane.spans.iter().map(|span| {
             let state = span.state.name();
-            let text = match span.epoch {
-                Some(epoch) => format!("{state}, {epoch_noun} {epoch}"),
-                None => state.into(),
-            };
+            let mut text = state.to_string();
+            text.extend(span.method.map(|method| format!(" by {method}")));
+            match span.leader {
+                Some(leader) if leader == lane.id => text += ", as leader",
+                Some(leader) => text += &format!(", leader {}", lanes.names.server_label(leader)),
+                None => {}
+            }
+            text.extend(span.epoch.map(|epoch| format!(", {epoch_noun} {epoch}")));
             (state, Interval::new(span.from, span.until, text))
         });
         let pauses = (lane.pauses.iter()).map(|(from, until)| (us(*from), us(*until)));

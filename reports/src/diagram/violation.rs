@@ -3,10 +3,10 @@
 
 use super::rows::Rows;
 use super::{Interval, truncate};
-use crate::lanes::{Lanes, Operation};
+use crate::lanes::{Lanes, Operation, Span, State};
 use crate::read::Run;
 use crate::rundir::{Citation, Source, seconds};
-use crate::timeline::{cited_actor, us};
+use crate::timeline::{Actor, cited_actor, us};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 
@@ -118,7 +118,7 @@ impl Violation {
         }
     }
 
-    /// Returns a time range that contains all marks and the stall.
+    /// Returns a time range that contains all marks and the stall. The script adds a margin.
     fn choose_window(&self, lanes: &Lanes) -> (f64, f64) {
         let mut times: Vec<f64> = (self.marks.iter())
             .flat_map(|mark| [us(mark.place.from), us(mark.place.until)])
@@ -134,13 +134,11 @@ impl Violation {
             ];
             times.extend(context.into_iter().flatten().map(|entry| us(entry.time)));
         }
+        times.extend(find_last_join(lanes).map(us));
         times.sort_by(f64::total_cmp);
         match times[..] {
-            [from, .., until] if from < until => {
-                let margin = (until - from) / 8.0 + 10.0;
-                (from - margin, until + margin)
-            }
-            _ => (0.0, us(lanes.end) * 1.05),
+            [from, .., until] if from < until => (from, until),
+            _ => (0.0, us(lanes.end)),
         }
     }
 }
@@ -163,6 +161,17 @@ impl Place {
             operation: operation.copied(),
         })
     }
+}
+
+/// Returns when the last cited server began to join its leader, which is a common origin of wrong state.
+fn find_last_join(lanes: &Lanes) -> Option<u64> {
+    let cited = lanes.entries.iter().rfind(|entry| entry.evidence)?;
+    let lane = lanes
+        .servers
+        .iter()
+        .find(|lane| Actor::Server(lane.id) == cited.who)?;
+    let is_join = |span: &&Span| span.state == State::Synchronising && span.from <= cited.time;
+    Some(lane.spans.iter().rfind(is_join)?.from)
 }
 
 /// Links each mark to the next, and the last to the first, with the name of its dependency.
@@ -236,8 +245,7 @@ mod tests {
         assert_eq!(numbers, [[None, Some(1)], [Some(2), Some(3)]]);
         assert_eq!(shown.marks[0].lines[0].text, "sends exists /b");
         assert_eq!(links(&shown), [(1, 0, "100.000 ms later")]);
-        assert!((0.9e6..1.0e6).contains(&shown.window.0));
-        assert!((1.3e6..1.4e6).contains(&shown.window.1));
+        assert_eq!(shown.window, (1.0e6, 1.3e6));
     }
 
     #[test]
@@ -256,7 +264,7 @@ mod tests {
         let shown = violation(vec![crash("s2"), crash("s9")]);
         let rows: Vec<usize> = shown.marks.iter().map(|mark| mark.place.lane).collect();
         assert_eq!(rows, [1]);
-        assert!(shown.window.0 < 2.0e6 && shown.window.1 > 3.5e6);
+        assert!(shown.window.0 <= 2.0e6 && shown.window.1 >= 3.5e6);
     }
 
     #[test]
@@ -264,6 +272,6 @@ mod tests {
         let shown = violation(vec![Evidence::stall(3_000_000_000)]);
         let stall = shown.stall.unwrap();
         assert_eq!((stall.from, stall.until), (3.0e6, 4.0e6));
-        assert!((2.5e6..3.0e6).contains(&shown.window.0));
+        assert_eq!(shown.window, (3.0e6, 4.0e6));
     }
 }

@@ -44,7 +44,7 @@ pub use outcome::{
     cpu_shares, ratio, seconds,
 };
 pub use scenario::{Cluster, Phases};
-pub use trace::{TraceDetail, TraceEvent, TraceKind};
+pub use trace::{Injection, TraceDetail, TraceEvent, TraceKind};
 pub(crate) use trigger::describe_triggers;
 pub use trigger::{EventCounts, TriggerOutcome};
 
@@ -225,6 +225,13 @@ impl RunDir {
         let file = self.file(name).ok()?;
         Some(String::from_utf8_lossy(&file.bytes).into_owned())
     }
+}
+
+/// Returns the commit in a revision, without the hash of the binary that follows it.
+pub fn commit_of(revision: &str) -> &str {
+    revision
+        .rsplit_once('-')
+        .map_or(revision, |(commit, _)| commit)
 }
 
 /// The path and contents of a file.

@@ -102,6 +102,41 @@ pub enum TraceKind {
     Datagram,
     /// A copy of a datagram reached a socket. The text is the datagram's number.
     Delivery,
+    /// The nemesis has injected a fault, whose effects are the preceding lines with the same time.
+    /// The text is an [`Injection`].
+    Injection,
+}
+
+/// What only the nemesis knows about a fault.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Injection {
+    /// The kind, as in a scenario file.
+    pub kind: String,
+    /// The planned duration, or 0.
+    pub for_ms: u64,
+    /// The trigger or the crash point, as a phrase. It is empty for a fault that begins at a time.
+    pub cause: String,
+}
+
+impl Injection {
+    /// Reads the text of a trace event. Returns `None` for an event of another kind.
+    pub fn of(event: &TraceEvent) -> Option<Injection> {
+        let (TraceKind::Injection, TraceDetail::Text(text)) = (event.kind, &event.detail) else {
+            return None;
+        };
+        let mut words = text.splitn(3, ' ');
+        Some(Injection {
+            kind: words.next()?.into(),
+            for_ms: words.next()?.parse().ok()?,
+            cause: words.next().unwrap_or_default().into(),
+        })
+    }
+}
+
+impl fmt::Display for Injection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.kind, self.for_ms, self.cause)
+    }
 }
 
 impl fmt::Display for TraceEvent {

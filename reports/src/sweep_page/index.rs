@@ -30,6 +30,7 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
             tables::properties(summary, interpreter),
         ),
         ("faults", "Faults", tables::faults(summary)),
+        ("triggers", "Idle triggers", idle_triggers(summary)),
         ("events", "Events", tables::events(summary)),
         ("excused", "Excused stops", tables::excused(summary)),
         ("coverage", "Coverage", tables::coverage(summary)),
@@ -53,6 +54,8 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
     for command in &summary.commands {
         out += &format!("<p><code>{}</code></p>\n", escape(command));
     }
+    let commit = escape(&summary.commit);
+    out += &format!("<p>Simulator at commit <code>{commit}</code></p>\n");
     out += &totals(summary);
     out + &format!("<nav>\n{links}</nav>\n{body}</body>\n</html>\n")
 }
@@ -124,7 +127,7 @@ fn missing_runs(summary: &SweepSummary) -> String {
             None => "A shard is missing or has ended early".into(),
         };
         out += &format!("<p>{missing}. To continue:</p>\n");
-        out += &command(resume);
+        out += &command(&summary.with_commit(resume));
     }
     for gap in summary.other_gaps() {
         out += &format!("<p>{}</p>\n", prose(&gap));
@@ -132,16 +135,21 @@ fn missing_runs(summary: &SweepSummary) -> String {
     out
 }
 
+fn idle_triggers(summary: &SweepSummary) -> String {
+    summary
+        .idle_triggers
+        .iter()
+        .map(|trigger| format!("<p>{} fired in no run.</p>\n", prose(trigger)))
+        .collect()
+}
+
 fn failures(summary: &SweepSummary, reports: &[Report]) -> String {
     let mut out = String::new();
     for (index, (failure, report)) in summary.failures.iter().zip(reports).enumerate() {
         out += &card(summary, index + 1, failure, report);
     }
-    for absent in &summary.absent {
-        out += &format!(
-            "<p>Not seen in this sweep: {}</p>\n",
-            escape(&absent.to_string())
-        );
+    for absent in summary.describe_absent() {
+        out += &format!("<p>Not seen in this sweep: {}</p>\n", escape(&absent));
     }
     if let Some(error) = &summary.save_error {
         out += &format!("<p>A run was not saved: {}</p>\n", escape(error));
@@ -158,7 +166,7 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
     let mut out = format!(
         "<article id=\"failure-{number}\" class=\"{status}\">\n\
          <h3><span class=\"status {status}\">#{number} {status}</span> {}</h3>\n",
-        prose(&failure.signature)
+        prose(&failure.heading)
     );
     let share = tables::percent(failure.count, summary.runs);
     let mut facts = vec![format!(
@@ -175,11 +183,6 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
     }
     for (fault, dir) in &failure.kept_by_fault {
         facts.push(format!("{}: <code>{}</code>", escape(fault), escape(dir)));
-    }
-    match &failure.seen {
-        Some(streak) => facts.push(escape(&streak.to_string())),
-        None if summary.compared && !failure.known => facts.push("<b>new</b>".into()),
-        None => {}
     }
     facts.push(match report {
         Report::Written { name } => {
@@ -198,5 +201,5 @@ fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Repor
     if failure.records.len() > RECORDS_SHOWN {
         out += "<li>…</li>\n";
     }
-    out + "</ul>\n" + &command(&failure.replay) + "</article>\n"
+    out + "</ul>\n" + &command(&summary.with_commit(&failure.replay)) + "</article>\n"
 }

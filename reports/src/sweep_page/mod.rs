@@ -58,7 +58,7 @@ pub fn write(
     for (failure, path) in summary.failures.iter().zip(&pages) {
         reports.push(match first_readable_run(failure, interpreter) {
             Ok(run) => {
-                save(path, &run_page(&run, failure))?;
+                save(path, &run_page(&run, failure, summary))?;
                 Report::Written {
                     name: run_name(&run, failure),
                 }
@@ -111,12 +111,12 @@ fn first_readable_run(failure: &Failure, interpreter: &dyn Interpreter) -> Resul
 
 /// Returns the commands that replay and shrink a failure. They start from its first seed, because
 /// the reader of a page may not have the run directory.
-fn commands(failure: &Failure) -> String {
-    let mut text = format!("{}   # replay", failure.replay);
+fn commands(failure: &Failure, sweep: &SweepSummary) -> String {
+    let mut text = sweep.with_commit(&failure.replay);
     if !failure.is_trial
         && let Some((simulator, source)) = failure.replay.split_once(" --seed ")
     {
-        text += &format!("\n{simulator} shrink --seed {source}");
+        text += &sweep.with_commit(&format!("\n{simulator} shrink --seed {source}"));
     }
     text
 }
@@ -129,10 +129,10 @@ fn run_name(run: &Run, failure: &Failure) -> String {
     }
 }
 
-fn run_page(run: &Run, failure: &Failure) -> String {
+fn run_page(run: &Run, failure: &Failure, sweep: &SweepSummary) -> String {
     let lanes = Lanes::of(run);
     let name = run_name(run, failure);
-    let commands = html::escape(&commands(failure));
+    let commands = html::escape(&commands(failure, sweep));
     let navigation =
         format!("<nav><a href=\"{INDEX}\">Sweep</a> / {name}</nav>\n<pre>{commands}</pre>\n");
     html::page_with_navigation(run, &lanes, &Summary::of(run, &lanes), &navigation)

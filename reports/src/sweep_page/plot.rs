@@ -57,7 +57,7 @@ pub fn discovery(summary: &SweepSummary) -> String {
         points += &format!(
             "<a href=\"#failure-{number}\"><title>#{number}, run {run}: {}</title>\
              <circle cx=\"{}\" cy=\"{}\" r=\"5\"/></a>\n",
-            escape(&failure.signature),
+            escape(&failure.heading),
             x(run),
             y(count)
         );

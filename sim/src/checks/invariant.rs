@@ -69,7 +69,7 @@ invariants! {
     Integrity(Always, "every delivered transaction was proposed by a leader", "data corruption on disk or in transit"),
     TotalOrder(FaultModel, "every process delivers each transaction once, in zxid order", "a transaction that was delivered twice or late"),
     LocalPrimaryOrder(FaultModel, "only one process proposes in an epoch, with counters from 1 without a gap", "a leader that keeps proposing after it has been deposed"),
-    GlobalPrimaryOrder(FaultModel, "a transaction of an old epoch is delivered only if the next leader has it", "a deposed leader that still commits"),
+    GlobalPrimaryOrder(FaultModel, "a transaction of an old epoch is delivered only if the next leader has it", "a deposed leader that still commits, or the election of a server with an older history"),
     PrimaryIntegrity(FaultModel, "a new leader has every previously delivered transaction", "an election that ignores the log, or a server that reports a longer history than it has on disk"),
     PrefixConsistency(FaultModel, "for any two servers, the transactions delivered by one are a prefix of those delivered by the other", "a DIFF that omits a record, or a log that was not truncated"),
     Leadership1(FaultModel, "an epoch has at most one established leader", "an accepted epoch that was not persisted, or two quorums that do not overlap"),

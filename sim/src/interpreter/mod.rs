@@ -69,6 +69,13 @@ impl Interpreter for Gamekeeper {
             subjects: subjects::named_by,
             changes: subjects::changed_by,
             requests: requests_in,
+            message_label: label_message,
+            sync_method: |text| match text.split_once(':')?.0 {
+                "Diff" => Some("DIFF"),
+                "Trunc" => Some("TRUNC"),
+                "SnapBegin" => Some("SNAP"),
+                _ => None,
+            },
             client_properties: &[
                 "QuorumCommits",
                 "StableRoles",
@@ -96,6 +103,35 @@ impl Interpreter for Gamekeeper {
                 "TimelyExpiry",
             ],
         }
+    }
+}
+
+/// Returns the kind of a message, with its vote, its zxid and its epoch.
+fn label_message(text: &str) -> String {
+    let words: Vec<&str> = text
+        .split(|c: char| !c.is_alphanumeric())
+        .filter(|word| !word.is_empty())
+        .collect();
+    let kind = match words[..] {
+        ["Status", "Looking", "votes", "for", "server", id, ..] => format!("Status vote s{id}"),
+        [kind @ ("Status" | "Reply"), detail, ..] => format!("{kind} {detail}"),
+        [kind, ..] => kind.into(),
+        [] => String::new(),
+    };
+    let mut zxid = None;
+    let mut epoch = None;
+    for [before, word] in words.array_windows() {
+        if word.starts_with("0x") && *before != "session" {
+            zxid = zxid.or(Some(word));
+        } else if *before == "epoch" {
+            epoch = Some(word);
+        }
+    }
+    match (zxid, epoch) {
+        (Some(zxid), Some(epoch)) => format!("{kind} {zxid}, epoch {epoch}"),
+        (Some(zxid), None) => format!("{kind} {zxid}"),
+        (None, Some(epoch)) => format!("{kind} epoch {epoch}"),
+        (None, None) => kind,
     }
 }
 
@@ -192,6 +228,28 @@ mod tests {
         }
         let text = "session 0xa at zxid 5; delete /a (session 0xffffffffffffffff, xid -4)";
         assert_eq!(requests_in(text), [name(10, None), name(-1, Some(-4))]);
+    }
+
+    #[test]
+    fn label_has_the_kind_and_the_zxid_but_no_session() {
+        for (text, label) in [
+            (
+                "Propose 0x105 create /0x1 (session 0x11, xid 1)",
+                "Propose 0x105",
+            ),
+            ("Request: write of session 0x11 (xid 4)", "Request"),
+            (
+                "NewLeader: epoch 2, its history ends at 0x0",
+                "NewLeader 0x0, epoch 2",
+            ),
+            ("LeaderInfo: new epoch 3", "LeaderInfo epoch 3"),
+            (
+                "Status: Looking, votes for server 2, history up to 0x7",
+                "Status vote s2 0x7",
+            ),
+        ] {
+            assert_eq!(label_message(text), label);
+        }
     }
 
     #[test]

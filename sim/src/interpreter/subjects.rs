@@ -89,7 +89,7 @@ pub fn changed_by(text: &str) -> Vec<Subject<'_>> {
     }
     if text.starts_with("fault: ") || text.starts_with("loses ") {
         let mut subjects = Vec::from_iter(files_in(text));
-        let is_wholesale = text.ends_with("is wiped") || text.ends_with("volume is missing");
+        let is_wholesale = text.contains("is wiped") || text.contains("volume is missing");
         if is_wholesale || !subjects.is_empty() {
             subjects.push(DAMAGE);
         }

@@ -84,16 +84,43 @@ impl fmt::Display for Replica {
     }
 }
 
-/// Formats replicas as `[1/5f3a, 2/77ab]`.
-pub fn list_replicas<'r>(replicas: impl IntoIterator<Item = &'r Replica>) -> String {
-    let names: Vec<String> = replicas.into_iter().map(Replica::to_string).collect();
-    format!("[{}]", names.join(", "))
-}
+/// Formats the replicas of one verdict, with an incarnation only where a server has several.
+pub struct ReplicaNames(BTreeSet<Replica>);
 
-impl fmt::Display for PublishedConfiguration {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sets: Vec<String> = self.voter_sets.iter().map(list_replicas).collect();
-        f.write_str(&sets.join(" and "))
+impl ReplicaNames {
+    /// Takes all replicas and configurations that the verdict names.
+    pub fn new<'c>(
+        replicas: &BTreeSet<Replica>,
+        configurations: impl IntoIterator<Item = &'c PublishedConfiguration>,
+    ) -> ReplicaNames {
+        let mut all = replicas.clone();
+        for configuration in configurations {
+            all.extend(configuration.voter_sets.iter().flatten());
+        }
+        ReplicaNames(all)
+    }
+
+    /// Formats replicas as `[1, 2/77ab]`.
+    pub fn list(&self, replicas: &BTreeSet<Replica>) -> String {
+        let name = |replica: &Replica| {
+            let is_namesake = |other: &Replica| other.server == replica.server && other != replica;
+            if self.0.iter().any(is_namesake) {
+                replica.to_string()
+            } else {
+                replica.server.to_string()
+            }
+        };
+        format!("[{}]", Vec::from_iter(replicas.iter().map(name)).join(", "))
+    }
+
+    pub fn list_voters(&self, configuration: &PublishedConfiguration) -> String {
+        Vec::from_iter(
+            configuration
+                .voter_sets
+                .iter()
+                .map(|voters| self.list(voters)),
+        )
+        .join(" and ")
     }
 }
 

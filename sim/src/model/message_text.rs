@@ -37,10 +37,7 @@ pub fn describe_message(message: &LinkMessage) -> Option<String> {
         Message::DiskLow(true) => "DiskLow: the free space is below the reserve".into(),
         Message::DiskLow(false) => "DiskLow: the free space has recovered".into(),
         Message::Successor(replica) => format!("Successor: elect server {} next", replica.server),
-        Message::LearnerInfo(info) => format!(
-            "LearnerInfo: accepted epoch {}, incarnation {}",
-            info.accepted, info.incarnation
-        ),
+        Message::LearnerInfo(info) => format!("LearnerInfo: accepted epoch {}", info.accepted),
         Message::LeaderInfo(info) => format!("LeaderInfo: new epoch {}", info.epoch),
         Message::AckEpoch {
             promised,

@@ -14,7 +14,7 @@ use crate::model::source::EventSource;
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{
-    ConnId, DiskError, DiskOp, DiskToken, Event, ServerId, SessionId, Zxid,
+    ConnId, DiskError, DiskOp, DiskToken, Event, Incarnation, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::server::{Input, Output};
@@ -33,6 +33,8 @@ pub struct EventLog {
     /// The session for which each connection has forwarded a request. A leader's reply names only the
     /// connection, but a timeline finds it by the session, even if that is never granted.
     sessions: BTreeMap<(ServerId, ConnId), SessionId>,
+    /// A message shows its sender's incarnation only if that differs from this one.
+    first_incarnations: BTreeMap<ServerId, Incarnation>,
 }
 
 impl EventLog {
@@ -62,7 +64,14 @@ impl EventLog {
     fn track(&mut self, seen: &Observation<'_>, links: &Links) -> Option<stored::Event> {
         let server = seen.server();
         match seen.fact {
-            Fact::Event(event) => return recorded(event),
+            Fact::Event(event) => {
+                if let Event::Recovered { incarnation, .. } = event {
+                    self.first_incarnations
+                        .entry(server)
+                        .or_insert(*incarnation);
+                }
+                return recorded(event);
+            }
             Fact::LogWritten(write) => {
                 let (_, last) = write.records.zxids()?;
                 return Some(stored::Event::Logged {
@@ -119,6 +128,11 @@ impl EventLog {
             && let Some(session) = self.sessions.get(&(by.server, conn))
         {
             described.text += &format!(" (session {session})");
+        }
+        if let Some(Message::LearnerInfo(info)) = message.decoded()
+            && self.first_incarnations.get(&from) != Some(&info.incarnation)
+        {
+            described.text += &format!(", later incarnation {}", info.incarnation);
         }
         let sent_ns = self.arrived(from, by.server, message.bytes());
         Some(stored::Event::Received {

@@ -1,4 +1,4 @@
-//! Runs `sim-ci merge` with a history over a series of nightly runs, as a GitHub runner would.
+//! Runs `sim-ci merge` with a list of known failures, as a GitHub runner would.
 
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -10,10 +10,10 @@ use tempfile::TempDir;
 
 const EXEC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../exec");
 const SCRIPT: &str = "SIM=./sim exec/packaging/sim-ci merge results report \
-    --known ci/known-failures.txt --history known/nights.jsonl --nightly-run $GITHUB_RUN_NUMBER";
+    --known ci/known-failures.txt";
 const BUG: &str = "P5: went back";
 
-/// A runner's working directory. Only the cache persists between nightly runs.
+/// A runner's working directory.
 struct Runner(TempDir);
 
 impl Runner {
@@ -26,7 +26,7 @@ impl Runner {
 
     /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
     /// it was valid, and `false` if it hit the bug.
-    fn nightly_run(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
+    fn nightly_run(&self, valid: &[bool], listed: &str) -> (i32, String) {
         let path = |name: &str| self.0.path().join(name);
         let _ = fs::remove_dir_all(path("results"));
         if !valid.is_empty() {
@@ -39,7 +39,6 @@ impl Runner {
             .args(["--noprofile", "--norc", "-eo", "pipefail", "-c"])
             .arg(SCRIPT)
             .current_dir(&self.0)
-            .env("GITHUB_RUN_NUMBER", number.to_string())
             .env("GITHUB_STEP_SUMMARY", path("summary"))
             .output()
             .unwrap();
@@ -69,6 +68,7 @@ fn results(dir: &Path, valid: &[bool]) {
             fails_like_control: false,
             outcome,
             scenario: None,
+            file_triggers: Default::default(),
             coverage: Vec::new(),
             replay: "sim --seed 0".into(),
             dir: None,
@@ -80,29 +80,19 @@ fn results(dir: &Path, valid: &[bool]) {
 }
 
 #[test]
-fn nightly_runs_fail_until_a_failure_is_fixed_or_listed_as_known() {
+fn merge_fails_unless_it_is_complete_and_its_failures_are_known() {
     let runner = Runner::new();
     let fails = [false, true];
     let valid = [true, true];
-    let expect = |number, runs: &[bool], listed, code, text: &str| {
-        let (was, summary) = runner.nightly_run(number, runs, listed);
-        assert_eq!(was, code, "nightly run {number}: {summary}");
-        assert!(summary.contains(text), "nightly run {number}: {summary}");
+    let expect = |runs: &[bool], listed, code, text: &str| {
+        let (was, summary) = runner.nightly_run(runs, listed);
+        assert_eq!(was, code, "{summary}");
+        assert!(summary.contains(text), "{summary}");
     };
-    expect(8, &[], "", 2, "results");
-    expect(9, &fails, "", 1, "new        1 x P5");
-    expect(9, &fails, "", 1, "new        1 x P5");
-    expect(10, &fails, "", 1, "since 9\n");
-    expect(11, &[], "", 2, "results");
-    expect(12, &[true], "", 3, "not seen   P5");
-    expect(13, &fails, "", 1, "open       1 x P5");
-    expect(14, &valid, "", 0, "not seen   P5");
-    expect(15, &valid, "", 0, "valid 2");
-    expect(16, &fails, "", 1, "back       1 x P5");
-    expect(16, &fails, "", 1, "since 9, gone in 14");
-    expect(17, &fails, BUG, 0, "known      1 x P5");
-    expect(18, &valid, BUG, 0, "remove it from the list");
-    expect(19, &fails, "", 1, "since 16, gone in 18");
-    // When an old nightly run is merged again, later runs are ignored.
-    expect(10, &fails, "", 1, "since 9\n");
+    expect(&fails, "", 1, "failure    1 x P5");
+    expect(&[], "", 2, "results");
+    expect(&[true], "", 3, "not run    1");
+    expect(&valid, "", 0, "valid 2");
+    expect(&fails, BUG, 0, "known      1 x P5");
+    expect(&valid, BUG, 0, "remove it from the list");
 }

@@ -26,6 +26,23 @@ pub fn commit(_: TokenStream) -> TokenStream {
     expand(&read_commit())
 }
 
+/// Like [`commit!`], followed by `-modified` if a tracked file differs from the commit. That is up to
+/// date only in a `main.rs`, which is recompiled after every edit that changes the binary.
+#[proc_macro]
+pub fn working_tree(_: TokenStream) -> TokenStream {
+    let status = [
+        "--no-optional-locks",
+        "status",
+        "--porcelain",
+        "--untracked-files=no",
+    ];
+    let mut text = read_commit();
+    if env::var_os("GAMEKEEPER_REVISION").is_none() && git(&status).is_some() {
+        text += "-modified";
+    }
+    expand(&text)
+}
+
 /// Expands to the text of `--version`: the workspace's version and the commit.
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {

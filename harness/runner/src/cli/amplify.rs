@@ -3,7 +3,7 @@
 use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, number_in, parse_budget, put};
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
-use crate::{System, sweep};
+use crate::{System, build_info, sweep};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::output;
 use std::fs;
@@ -69,7 +69,9 @@ impl AmplifyArgs {
         let summary = summary.join("\n");
         let mut written = Ok(());
         if let Some(Found { text, .. }) = &amplified.found {
-            let header = format!("{HEADING} {}.\n{summary}", input.origin);
+            let origin = &input.origin;
+            let commit = build_info::commit();
+            let header = format!("{HEADING} {origin}.\nSimulator at commit {commit}.\n{summary}");
             let comment = String::from_iter(header.lines().map(|line| format!("# {line}\n")));
             outln!("{text}");
             written =

@@ -6,7 +6,8 @@
 
 use crate::rundir::{self, REVISION, first_difference};
 use crate::scenario::{
-    INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_line,
+    INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_flags,
+    replay_line,
 };
 use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
@@ -682,16 +683,14 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
     }
 }
 
-/// Prints the verdict of a saved run, and the events before the violation.
-fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
+/// Prints the verdict of a saved run, and the events before the violation. `amplify_command`
+/// is the next step.
+fn print_failure(system: &impl System, dir: &Path, amplify_command: &str) -> Result<(), String> {
     let outcome = rundir::read(system, dir)?.outcome;
     outln!("run dir    {}", dir.display());
     if matches!(&outcome.verdict, Verdict::Invalid { property, .. } if property != sweep::DETERMINISM)
     {
-        outln!(
-            "next       {}   # makes a regression test",
-            amplify::command_for(system, dir)
-        );
+        outln!("next       {amplify_command}   # makes a regression test");
     }
     outln!("verdict    {}", outcome.verdict);
     for record in outcome.records() {
@@ -856,23 +855,27 @@ pub fn report_batch(
     let shown = match kept.map(Path::new) {
         Some(_) if args.json => Ok(()),
         Some(dir) if args.shrink => shrink_kept(system, dir, &args.out),
-        Some(dir) => print_failure(system, dir),
+        Some(dir) => print_failure(system, dir, &amplify::command_for(system, dir)),
         // If all runs were valid, the sweep has saved no run directories, so a write error concerns
         // the results file.
-        None if code == 0 => summary.save_error.map_or(Ok(()), Err),
+        None if code == 0 => summary.save_error.clone().map_or(Ok(()), Err),
         None => Ok(()),
     };
+    // The timeline above can fill a terminal.
+    let commands = summary.format_replay_commands();
+    if !args.json && !commands.is_empty() {
+        out!("\n{commands}");
+    }
     verdict_or_error(code, shown)
 }
 
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
-    let scenario = rundir::read(system, dir)?.scenario;
-    let name = format!("shrunk-{}", short_name(dir));
-    let origin = origin_of(dir);
+    let input = FailingRun::read(system, dir)?;
+    let name = format!("shrunk-{}", input.name);
     let file = out.join(format!("{name}.toml"));
     let limit = Limit::runs(shrink::RUNS_MAX);
-    shrink_to(system, &file, (out, &name), &scenario, &origin, limit)
+    shrink_to(system, &file, (out, &name), &input, limit)
 }
 
 fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
@@ -949,6 +952,20 @@ struct FailingRun<T> {
     origin: String,
     /// Its [`short_name`].
     name: String,
+    amplify_command: String,
+}
+
+impl<T> FailingRun<T> {
+    fn read(system: &impl System<Settings = T>, dir: &Path) -> Result<FailingRun<T>, String> {
+        let recorded = rundir::read(system, dir)?;
+        Ok(FailingRun {
+            scenario: recorded.scenario,
+            recorded: Some(recorded.outcome),
+            origin: format!("`{}`", dir.display()),
+            name: short_name(dir),
+            amplify_command: amplify::command_for(system, dir),
+        })
+    }
 }
 
 impl FailureArgs {
@@ -978,18 +995,14 @@ impl FailureArgs {
 
     fn load<S: System>(&self, system: &S) -> Result<FailingRun<S::Settings>, String> {
         if let Some(dir) = &self.dir {
-            let recorded = rundir::read(system, dir)?;
-            return Ok(FailingRun {
-                scenario: recorded.scenario,
-                recorded: Some(recorded.outcome),
-                origin: origin_of(dir),
-                name: short_name(dir),
-            });
+            return FailingRun::read(system, dir);
         }
         let scenario = self.source.load(system)?;
         let file = self.source.file_name();
+        let flags = replay_flags(&scenario, file.as_deref());
         Ok(FailingRun {
             recorded: None,
+            amplify_command: format!("{} amplify {flags}", system.command()),
             origin: format!("`{}`", replay_line(system, &scenario, file.as_deref())),
             name: short_name(Path::new(&sweep::run_name(scenario.seed, file.as_deref()))),
             scenario,
@@ -1016,7 +1029,7 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         runs: args.runs.or(default_runs),
         cpu_time: args.budget,
     };
-    shrink_to(system, &out, place, &input.scenario, &input.origin, limit)?;
+    shrink_to(system, &out, place, &input, limit)?;
     Ok(0)
 }
 
@@ -1028,20 +1041,16 @@ fn short_name(dir: &Path) -> String {
     name.strip_prefix("seed-").unwrap_or(name).into()
 }
 
-fn origin_of(dir: &Path) -> String {
-    format!("`{}`", dir.display())
-}
-
 /// Shrinks a failing scenario and prints the failure. Writes the shrunk scenario to `out`, and
 /// saves its run directory as `name` under `runs`.
 fn shrink_to<S: System>(
     system: &S,
     out: &Path,
     (runs, name): (&Path, &str),
-    scenario: &Scenario<S::Settings>,
-    origin: &str,
+    input: &FailingRun<S::Settings>,
     limit: Limit,
 ) -> Result<(), String> {
+    let origin = &input.origin;
     let named = |error| String::from(Error::output_file(out, error));
     output::create_parents(out).map_err(named)?;
     let keep = |text: &str| fs::write(out, text).map_err(named);
@@ -1050,7 +1059,7 @@ fn shrink_to<S: System>(
     let is_new = !out.exists();
     let mut options = fs::OpenOptions::new();
     options.append(true).create(true).open(out).map_err(named)?;
-    let shrunk = shrink_with_bar(system, scenario, limit, |smaller| {
+    let shrunk = shrink_with_bar(system, &input.scenario, limit, |smaller| {
         // Save progress in case the process is interrupted. The final write reports any error.
         let _kept = keep(&shrink::to_file(smaller, origin));
     });
@@ -1075,7 +1084,8 @@ fn shrink_to<S: System>(
     let run = progress::show(system, || system.run(&shrunk.scenario, Keep::Everything));
     let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
     rundir::write(system, &dir, &shrunk.scenario, &run)?;
-    print_failure(system, &dir)?;
+    // Amplifying starts from the original run, so that it can restore what shrinking has removed.
+    print_failure(system, &dir, &input.amplify_command)?;
     rundir::explain(system, &dir, &run)?;
     Ok(())
 }

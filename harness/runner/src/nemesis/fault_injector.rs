@@ -3,6 +3,7 @@
 //! D5, D10 and so on are rows of the fault model in `docs/SIMULATION.md`.
 
 use crate::plan::{CrashPoint, KillMode, PlannedFault};
+use gamekeeper_reports::rundir::Injection;
 
 /// One end of a link. Servers are numbered from 1, as in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -84,6 +85,8 @@ pub enum Corruption {
 pub trait FaultInjector {
     /// Logs a description of a fault that has just hit a server.
     fn log_fault(&mut self, _server: u16, _what: &str) {}
+    /// Logs the kind, the duration and the cause of the fault whose effects were logged last.
+    fn log_injection(&mut self, _node: Endpoint, _injection: &Injection) {}
     /// Begins or ends a condition.
     fn set(&mut self, condition: Condition, on: bool);
     /// Sets the total amount of an adjustment.

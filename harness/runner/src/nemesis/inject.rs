@@ -3,9 +3,9 @@
 use super::{
     Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, Injected, Nemesis,
 };
-use crate::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use crate::plan::{CrashPoint, Direction, Fault, FaultKind, KillMode, PlannedFault, Target};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::seconds;
+use gamekeeper_reports::rundir::{Injection, seconds};
 
 /// Why a fault was not injected.
 type Skipped = &'static str;
@@ -21,6 +21,17 @@ impl Nemesis {
         planned: &PlannedFault,
         injector: &mut dyn FaultInjector,
     ) -> bool {
+        self.inject_with_cause(now_ns, planned, String::new(), injector)
+    }
+
+    /// Like [`Self::inject`], with the [`Injection::cause`] for the log.
+    pub(super) fn inject_with_cause(
+        &mut self,
+        now_ns: u64,
+        planned: &PlannedFault,
+        cause: String,
+        injector: &mut dyn FaultInjector,
+    ) -> bool {
         let fault = &planned.fault;
         let description = self.describe(planned);
         // Resolve the targets first, because a kill changes which server leads.
@@ -33,22 +44,56 @@ impl Nemesis {
                 .collect(),
             during_ns: now_ns..now_ns + planned.for_ms * NS_PER_MS,
         };
-        let result = self.try_inject(now_ns, planned, injector);
-        match result {
-            // These faults are counted later, when they kill the server.
-            Ok(()) if matches!(fault, Fault::KillAt { .. }) || fault.kind().is_aimed_cut() => {
-                self.injected.push(injected)
-            }
-            Ok(()) => {
-                self.counts.inject(fault.kind());
-                self.injected.push(injected);
-                if let Some((server, what)) = description {
-                    injector.log_fault(server, &what);
-                }
-            }
-            Err(reason) => self.skip(fault.kind(), reason),
+        let kind = fault.kind();
+        if let Err(reason) = self.try_inject(now_ns, planned, injector) {
+            self.skip(kind, reason);
+            return false;
         }
-        result.is_ok()
+        let mut hit = injected.servers.first().copied().unwrap_or(self.targets[0]);
+        self.injected.push(injected);
+        // These faults are counted and logged later, when they kill the server.
+        if kind == FaultKind::KillAt || kind.is_aimed_cut() {
+            self.armed_causes.insert((hit, kind), cause);
+            return true;
+        }
+        self.counts.inject(kind);
+        if let Some((server, what)) = description {
+            injector.log_fault(server, &what);
+            hit = server;
+        }
+        // A rollback has no effect before its end.
+        if kind != FaultKind::Rollback {
+            let injection = Injection {
+                kind: kind.to_string(),
+                for_ms: if kind.is_instantaneous() {
+                    0
+                } else {
+                    planned.for_ms
+                },
+                cause,
+            };
+            injector.log_injection(Endpoint::Server(hit), &injection);
+        }
+        true
+    }
+
+    /// Logs a fault that was armed earlier, and has now killed its server.
+    pub(super) fn log_armed_kill(
+        &self,
+        server: u16,
+        kind: FaultKind,
+        point: Option<CrashPoint>,
+        injector: &mut dyn FaultInjector,
+    ) {
+        let mut causes = Vec::from_iter(point.map(|point| format!("at the crash point `{point}`")));
+        let trigger = self.armed_causes.get(&(server, kind));
+        causes.extend(trigger.filter(|cause| !cause.is_empty()).cloned());
+        let injection = Injection {
+            kind: kind.to_string(),
+            for_ms: self.restart_ns / NS_PER_MS,
+            cause: causes.join(", "),
+        };
+        injector.log_injection(Endpoint::Server(server), &injection);
     }
 
     fn try_inject(

@@ -102,6 +102,8 @@ pub struct Nemesis {
     adjustments: BTreeMap<Adjustment, Vec<i64>>,
     counts: FaultCounts,
     injected: Vec<Injected>,
+    /// The trigger, if any, of the latest fault of each server and kind that waits for its moment.
+    armed_causes: BTreeMap<(u16, FaultKind), String>,
 }
 
 /// Statistics of injected and skipped faults. Clones share the counts, which remain readable after
@@ -243,6 +245,7 @@ impl Nemesis {
             adjustments: BTreeMap::new(),
             counts: FaultCounts::default(),
             injected: Vec::new(),
+            armed_causes: BTreeMap::new(),
         };
         for spare in scenario.cluster.members() + 1..=servers {
             nemesis.keep_down(spare);
@@ -447,6 +450,7 @@ impl Nemesis {
         let random = self.sample(now_ns / NS_PER_MS, FaultKind::KillAt);
         let start_ns = now_ns + self.restart_ns;
         self.kill(server, armed.mode, random, start_ns, injector);
+        self.log_armed_kill(server, FaultKind::KillAt, Some(armed.point), injector);
         if armed.times > 1 {
             let again = Armed {
                 times: armed.times - 1,
@@ -469,6 +473,7 @@ impl Nemesis {
         let random = self.sample(now_ns / NS_PER_MS, kind);
         let start_ns = now_ns + self.restart_ns;
         self.kill(server, KillMode::PowerLoss, random, start_ns, injector);
+        self.log_armed_kill(server, kind, None, injector);
     }
 
     /// Ends all faults and restarts the servers that are down. With `bare_quorum`, some voters
@@ -588,6 +593,7 @@ impl Nemesis {
                     self.kill(server, KillMode::PowerLoss, random, start_ns, injector);
                 }
                 injector.corrupt(server, Corruption::Rollback, 0);
+                self.log_armed_kill(server, FaultKind::Rollback, None, injector);
                 injector.suspend_invariants();
             }
             Action::Arm(server, armed) => {

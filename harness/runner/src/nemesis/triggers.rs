@@ -6,7 +6,7 @@ use super::{Action, Condition, Endpoint, FaultInjector, Nemesis};
 use crate::plan::{FaultKind, Party, PlannedFault, Target, Trigger};
 use crate::scenario::Scenario;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{Outcome, TriggerOutcome};
+use gamekeeper_reports::rundir::{Injection, Outcome, TriggerOutcome};
 use gamekeeper_world::lock;
 use std::ops::Range;
 
@@ -154,32 +154,30 @@ impl Nemesis {
     }
 
     pub(super) fn inject_fired(&mut self, fired: Fired, injector: &mut dyn FaultInjector) {
-        let occurrence = fired.occurrence;
-        let Some(hit) = self.inject_at_parties(&fired, injector) else {
-            return;
-        };
         let Trigger {
             event, delay_us, ..
-        } = fired.trigger;
-        let server = self.names.describe_server(occurrence.server);
-        let mut cause = format!(
-            "{} is triggered by `{event}` at {server}",
-            fired.planned.fault.kind()
-        );
-        if delay_us > 0 {
+        } = &fired.trigger;
+        let server = self.names.describe_server(fired.occurrence.server);
+        let mut cause = format!("triggered by `{event}` at {server}");
+        if *delay_us > 0 {
             cause += &format!(", {}.{:03} ms earlier", delay_us / 1000, delay_us % 1000);
         }
-        injector.log_fault(hit, &cause);
-        let disturbed = &mut lock(&self.counts.0).disturbed;
-        disturbed.entry(event).or_default().insert(fired.serial);
+        if self.inject_at_parties(&fired, cause, injector) {
+            let disturbed = &mut lock(&self.counts.0).disturbed;
+            disturbed
+                .entry(event.clone())
+                .or_default()
+                .insert(fired.serial);
+        }
     }
 
-    /// Returns the server whose timeline explains the fault, or `None` if the fault is skipped.
+    /// Resolves the targets that refer to the event. Returns false if the fault is skipped.
     fn inject_at_parties(
         &mut self,
         fired: &Fired,
+        cause: String,
         injector: &mut dyn FaultInjector,
-    ) -> Option<u16> {
+    ) -> bool {
         let occurrence = fired.occurrence;
         let for_ms = fired.planned.for_ms;
         let mut fault = fired.planned.fault.clone();
@@ -194,11 +192,17 @@ impl Nemesis {
                     let end_ns = fired.start_ns + for_ms * NS_PER_MS;
                     self.begin_until(end_ns, &[Condition::ClientPaused(number)], injector);
                     self.counts.inject(kind);
-                    return Some(occurrence.server);
+                    let injection = Injection {
+                        kind: kind.to_string(),
+                        for_ms,
+                        cause,
+                    };
+                    injector.log_injection(Endpoint::Client(number), &injection);
+                    return true;
                 }
                 Some(_) => {
                     self.skip(kind, "the target was a client or an exempt server");
-                    return None;
+                    return false;
                 }
                 None if self.leader() == occurrence.server => Target::Follower(1),
                 None => Target::Leader,
@@ -207,10 +211,7 @@ impl Nemesis {
         // The random choices of a fault depend on its time, which must not be when it was armed,
         // because the shrinker changes that.
         let planned = PlannedFault::new(fired.start_ns / NS_PER_MS, for_ms, fault);
-        let first_target = planned.fault.targets().first().copied();
-        let hit = first_target.map_or(occurrence.server, |target| self.resolve(target));
-        self.inject(fired.start_ns, &planned, injector)
-            .then_some(hit)
+        self.inject_with_cause(fired.start_ns, &planned, cause, injector)
     }
 
     /// Returns `None` for a peer that the event does not name, or that is not in the cluster.

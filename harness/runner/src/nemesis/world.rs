@@ -4,7 +4,7 @@ use super::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
 use crate::plan::{CrashPoint, DiskOperation, Fault, KillMode, PlannedFault};
 use crate::scenario::DRIFT_PPM_MAX;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::TraceKind;
+use gamekeeper_reports::rundir::{Injection, TraceKind};
 use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
 use std::collections::BTreeMap;
 
@@ -142,6 +142,12 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
 impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     fn log_fault(&mut self, server: u16, what: &str) {
         (self.world).log_line(self.host(server), TraceKind::Fault, format_args!("{what}"));
+    }
+
+    fn log_injection(&mut self, node: Endpoint, injection: &Injection) {
+        let text = format_args!("{injection}");
+        self.world
+            .log_line(self.node(node), TraceKind::Injection, text);
     }
 
     fn set(&mut self, condition: Condition, on: bool) {

@@ -493,6 +493,20 @@ impl FaultKind {
         matches!(self, FaultKind::JournalStall | FaultKind::ZeroedAppend)
     }
 
+    /// True for the kinds that ignore their duration.
+    pub fn is_instantaneous(self) -> bool {
+        matches!(
+            self,
+            FaultKind::BreakConnections
+                | FaultKind::HalfOpen
+                | FaultKind::LostReply
+                | FaultKind::Terminate
+                | FaultKind::FsyncError
+                | FaultKind::WriteError
+                | FaultKind::WallJump
+        )
+    }
+
     /// True if the nemesis leaves this kind to an optional method of the injector, such as
     /// [`FaultInjector::inject_custom`](crate::nemesis::FaultInjector::inject_custom).
     pub fn is_custom(self) -> bool {

@@ -8,8 +8,8 @@ use super::check::{
 };
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
-use crate::plan::Target;
-use gamekeeper_reports::rundir::{Cluster, MachineNames};
+use crate::plan::{Target, Trigger};
+use gamekeeper_reports::rundir::{Cluster, MachineNames, Outcome};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::Error as _;
@@ -82,6 +82,36 @@ impl ScenarioFile {
         let top = self.table.get(names.next()?)?;
         let value = names.try_fold(top, |table, name| table.get(name))?;
         value.clone().try_into().ok()
+    }
+
+    /// Returns whether each trigger of this file has fired in a run, by its event and its index.
+    /// `scenario` may also have generated triggers, most of which never fire.
+    pub fn match_triggers<T>(
+        &self,
+        scenario: &Scenario<T>,
+        outcome: &Outcome,
+    ) -> BTreeMap<String, bool> {
+        /// The keys of a fault that decide whether its trigger fires.
+        #[derive(serde::Deserialize)]
+        struct Start {
+            at_ms: u64,
+            trigger: Option<Trigger>,
+        }
+        let starts: Vec<Start> = self.value("plan").unwrap_or_default();
+        let mut triggers = BTreeMap::new();
+        for (index, start) in starts.iter().enumerate() {
+            let Some(trigger) = &start.trigger else {
+                continue;
+            };
+            let has_fired = outcome
+                .triggers
+                .iter()
+                .filter(|result| result.fired_ns.is_some())
+                .filter_map(|result| scenario.plan.get(result.fault))
+                .any(|planned| planned.at_ms == start.at_ms && planned.trigger == start.trigger);
+            triggers.insert(format!("`{}` in plan[{index}]", trigger.event), has_fired);
+        }
+        triggers
     }
 
     /// Writes the file's settings over those of `scenario` again, after a generator has changed them.

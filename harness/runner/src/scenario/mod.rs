@@ -13,7 +13,7 @@ mod world;
 
 pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX, similar_names};
 pub use file::{ScenarioError, ScenarioFile};
-pub use print::{binary_name, cargo_command, permille, quoted, replay_line};
+pub use print::{binary_name, cargo_command, permille, quoted, replay_flags, replay_line};
 pub use sample::WALL_OFFSET_MS_MAX;
 pub use types::{
     ClockSkew, DiskLatency, INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Latency, Link, Network,

@@ -114,7 +114,12 @@ pub fn replay_line<S: System>(
     scenario: &Scenario<S::Settings>,
     file: Option<&str>,
 ) -> String {
-    let mut line = format!("{} --seed {}", system.command(), scenario.seed);
+    format!("{} {}", system.command(), replay_flags(scenario, file))
+}
+
+/// The flags that select a run.
+pub fn replay_flags<T>(scenario: &Scenario<T>, file: Option<&str>) -> String {
+    let mut line = format!("--seed {}", scenario.seed);
     if let Some(file) = file {
         line.push_str(&format!(" --scenario {}", quoted(file)));
     }

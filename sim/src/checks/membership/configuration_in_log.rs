@@ -4,9 +4,11 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
+use crate::model::configuration::ReplicaNames;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::replicas::acknowledged;
 use gamekeeper_core::base::Event;
+use std::collections::BTreeSet;
 
 #[derive(Default)]
 struct ConfigurationInLog;
@@ -29,6 +31,9 @@ impl Check for ConfigurationInLog {
             && let Some((at, logged)) = replicas.logs.configuration_at(zxid.max(*since))
         {
             findings.require(Invariant::ConfigurationInLog, logged == used, || {
+                let names = ReplicaNames::new(&BTreeSet::new(), [used, logged]);
+                let used = names.list_voters(used);
+                let logged = names.list_voters(logged);
                 evidence![
                     seen => "uses the configuration {used}",
                     "the last configuration in its log is {logged}, at zxid {at}",

@@ -5,7 +5,7 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
-use crate::model::configuration::{Replica, list_replicas};
+use crate::model::configuration::{Replica, ReplicaNames};
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::Event;
 
@@ -39,9 +39,12 @@ impl Check for CommittedLogIsDurable {
         findings.require(Invariant::CommittedLogIsDurable, is_durable, || {
             let what = format!("delivered zxid {zxid}, which no quorum has on disk");
             let mut records = vec![seen.cite(what)];
-            records.extend(candidates().map(|voters| format!("the voters are {voters}").into()));
-            let holders = replicas.durable.keys().filter(|replica| holds(replica));
-            records.push(format!("it was acknowledged by {}", list_replicas(holders)).into());
+            let holders = replicas.durable.keys().copied().filter(holds).collect();
+            let names = ReplicaNames::new(&holders, candidates());
+            for configuration in candidates() {
+                records.push(format!("the voters are {}", names.list_voters(configuration)).into());
+            }
+            records.push(format!("it was acknowledged by {}", names.list(&holders)).into());
             records
         });
     }

@@ -4,7 +4,7 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
-use crate::model::configuration::{Replica, list_replicas};
+use crate::model::configuration::{Replica, ReplicaNames};
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::Event;
 
@@ -29,10 +29,13 @@ impl Check for EstablishedQuorum {
             let holds = |replica: &Replica| replicas.current.get(replica) >= Some(epoch);
             let is_quorum = configuration.is_quorum(holds);
             findings.require(Invariant::EstablishedQuorum, is_quorum, || {
-                let holders = list_replicas(replicas.current.keys().filter(|it| holds(it)));
+                let holders = replicas.current.keys().copied().filter(holds).collect();
+                let names = ReplicaNames::new(&holders, [configuration]);
+                let voters = names.list_voters(configuration);
+                let holders = names.list(&holders);
                 evidence![
                     seen => "was established as leader of epoch {epoch} without a quorum",
-                    "the voters are {configuration}",
+                    "the voters are {voters}",
                     "the epoch is stored by {holders}",
                 ]
             });

@@ -12,7 +12,7 @@ use gamekeeper_linux::datagram_faults::{DatagramFault, Effect};
 use gamekeeper_linux::disk::FileCorruption;
 use gamekeeper_linux::kernel::{Machine, ReadError, Reply, SplitFault};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
-use gamekeeper_reports::rundir::{TraceKind, seconds};
+use gamekeeper_reports::rundir::{Injection, TraceKind, seconds};
 use gamekeeper_runner::nemesis::{
     Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
 };
@@ -243,6 +243,10 @@ impl Injector {
 impl FaultInjector for Injector {
     fn log_fault(&mut self, server: u16, what: &str) {
         self.world.log_fault(server, what);
+    }
+
+    fn log_injection(&mut self, node: Endpoint, injection: &Injection) {
+        self.world.log_injection(node, injection);
     }
 
     fn set(&mut self, condition: Condition, on: bool) {
