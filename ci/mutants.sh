@@ -11,6 +11,8 @@
 #   --first SEED      the first seed (default 0)
 #   --scenario PATH   run these scenario files instead of generated ones
 #   --limit COUNT     run only the first COUNT mutants
+#   --shard I/N       run only every N-th mutant: 0/7 is the first of seven shards
+#   --controls DIR    with --regressions, copy the results of the sweeps without a mutant to DIR
 #   --jobs COUNT      the number of parallel runs (default: one per core)
 #
 # A patch with a line "# search: NAME" is run against that test of core/src/replication instead.
@@ -23,8 +25,10 @@
 # incrementally.
 set -euo pipefail
 shopt -s nullglob
-# --limit must select the same patches in every locale.
+# --limit and --shard must select the same patches in every locale.
 export LC_ALL=C
+# CI systems disable incremental builds, without which each mutant would compile for minutes.
+unset CARGO_INCREMENTAL CARGO_BUILD_INCREMENTAL
 
 usage_error() {
     echo "mutants.sh: $1 (see the usage at the top of $0)" >&2
@@ -43,6 +47,8 @@ seeds=''
 first=''
 jobs=''
 limit=''
+shard=0/1
+controls=''
 chosen=''
 prefixes=()
 while [ $# -gt 0 ]; do
@@ -53,6 +59,8 @@ while [ $# -gt 0 ]; do
     --first) first=$(option_value "0|$positive" "a seed" "$@"); shift ;;
     --jobs) jobs=$(option_value "$positive" "a positive number" "$@"); shift ;;
     --limit) limit=$(option_value "$positive" "a positive number" "$@"); shift ;;
+    --shard) shard=$(option_value "(0|$positive)/$positive" "a shard such as 0/7" "$@"); shift ;;
+    --controls) controls=$(option_value ".+" "a directory" "$@"); shift ;;
     --scenario)
         [ -e "${2-}" ] || usage_error "--scenario needs an existing file or directory, not '${2-}'"
         chosen=$(realpath "$2")
@@ -63,6 +71,11 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
+[ "${shard%/*}" -lt "${shard#*/}" ] || usage_error "--shard needs I/N with I below N, not '$shard'"
+if [ -n "$controls" ]; then
+    [ $mode = regressions ] || usage_error "--controls needs --regressions"
+    [[ $controls = /* ]] || controls=$PWD/$controls
+fi
 if [ $mode = regressions ]; then
     [ -z "$first$chosen" ] || usage_error "--regressions runs what CI runs, so omit --first and --scenario"
     seeds=${seeds:-20}
@@ -82,7 +95,7 @@ list_scenarios() { grep -lxF "# mutant: $1" scenarios/regressions/*.toml; }
 
 # Sets `mutants` to the names that the command line selects.
 select_mutants() {
-    local patch name prefix candidates=()
+    local patch name prefix index=0 candidates=()
     for patch in ci/mutants/*.patch; do
         name=$(basename "$patch" .patch)
         if list_scenarios "$name" >/dev/null; then
@@ -102,11 +115,13 @@ select_mutants() {
     for name in "${candidates[@]}"; do
         for prefix in "${prefixes[@]}"; do
             [[ $name = "$prefix"* ]] || continue
-            mutants+=("$name")
+            [ $((index % ${shard#*/})) != "${shard%/*}" ] || mutants+=("$name")
+            index=$((index + 1))
             break
         done
         [ ${#mutants[@]} != "$limit" ] || break
     done
+    [ ${#mutants[@]} -gt 0 ] || usage_error "the shard $shard has no mutant; use fewer shards"
 }
 
 exit_code=0
@@ -155,10 +170,11 @@ update_copy() {
     done
 }
 
-# BINARY: builds the simulator of the copy, and saves it under this name.
+# DIRECTORY: builds the simulator of the copy, and saves it there. It keeps its name, which its commands print.
 build() {
+    mkdir -p "$root/$1"
     cargo build --quiet --profile quick --locked -p gamekeeper-sim --bin sim &&
-        cp "$root/target/quick/sim" "$root/$1"
+        cp "$root/target/quick/sim" "$root/$1/sim"
 }
 
 say() { printf '%-40s %-9s %-7s %s\n' "$@"; }
@@ -178,7 +194,7 @@ sweep() {
     local name=$1 scenario=$2 out=$root/runs/$1 ignored=0 code invalid tried seed file verdict resume=''
     while true; do
         code=0
-        "$root/mutated-sim" sweep --seeds "$first..$((first + seeds))" ${jobs:+--jobs "$jobs"} --stop-at-first \
+        "$root/mutated/sim" sweep --seeds "$first..$((first + seeds))" ${jobs:+--jobs "$jobs"} --stop-at-first \
             --out "$out" ${scenario:+--scenario "$scenario"} $resume >"$root/$name.log" 2>&1 || code=$?
         tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
         [ $code -eq 1 ] || break
@@ -186,7 +202,7 @@ sweep() {
         [ -n "$invalid" ] || break
         while IFS=$'\t' read -r seed file verdict; do
             if [ -d "$scenario" ]; then file=$scenario/$file; else file=$scenario; fi
-            if "$root/unmutated-sim" --seed "$seed" ${file:+--scenario "$file"} --verdict-only >/dev/null; then
+            if "$root/unmutated/sim" --seed "$seed" ${file:+--scenario "$file"} --verdict-only >/dev/null; then
                 say "$name" "$seed" "$tried" "$verdict"
                 return 0
             fi
@@ -208,9 +224,13 @@ check_regression() {
     rm -rf "$out"
     for binary in mutated unmutated; do
         # An error leaves the results incomplete, which the comparison reports.
-        "$root/$binary-sim" sweep --seeds "0..$count" ${jobs:+--jobs "$jobs"} --scenario "$1" \
+        "$root/$binary/sim" sweep --seeds "0..$count" ${jobs:+--jobs "$jobs"} --scenario "$1" \
             --out "$out/$binary" || true
     done >"$root/$name.log" 2>&1
+    if [ -n "$controls" ]; then
+        mkdir -p "$controls/$name"
+        cp "$out/unmutated/results.jsonl" "$controls/$name" || code=1
+    fi
     row=$(results regression "$out" "$tested" "$count" "$(header invariant "$1")") || code=1
     [ $code = 0 ] || row+=" (see $root/$name.log)"
     IFS=$'\t' read -ra row <<<"$row"
@@ -225,7 +245,7 @@ run_mutant() {
     search=$(header search "$patch")
     if [ $mode = sweep ] && [ -n "$search" ]; then
         run_search "$name" "$search"
-    elif ! build mutated-sim >"$root/$name.log" 2>&1; then
+    elif ! build mutated >"$root/$name.log" 2>&1; then
         say "$name" - - "DOES NOT BUILD (see $root/$name.log)"
         return 1
     elif [ $mode = sweep ]; then
@@ -250,9 +270,12 @@ fi
 
 python3 -c 'import json' 2>/dev/null || ci/steps/install-packages.sh python3
 update_copy
+# The copy has no commit of its own.
+GAMEKEEPER_REVISION=$(git rev-parse --short=12 HEAD)-modified
+export GAMEKEEPER_REVISION
 cd "$root/copy"
 export CARGO_TARGET_DIR=$root/target
-build unmutated-sim
+build unmutated
 if [ $mode = sweep ]; then say mutant seed tried verdict; else say scenario test sweep verdict; fi
 for name in "${mutants[@]}"; do
     if git apply "$here/ci/mutants/$name.patch" 2>"$root/$name.log"; then

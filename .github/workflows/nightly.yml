@@ -72,8 +72,12 @@ jobs:
 
   report:
     needs: [build, test]
-    if: ${{ !cancelled() }}
+    # The failures that a cancelled run has found must reach the history too.
+    if: always()
     runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      actions: read
     steps:
       - uses: actions/checkout@v6
       # The page names the jobs whose artifacts are missing.
@@ -83,10 +87,16 @@ jobs:
           # A sole artifact, as after a failed build, does not get a directory of its own.
           path: ${{ needs.build.result == 'success' && 'runs/nightly' || 'runs/nightly/build' }}
       - uses: actions/cache/restore@v5
+        id: cache
         with:
           path: runs/nightly-history
           key: nightly-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: nightly-
+      # Without a cache, an error must stop the job, or a new history would replace the old one.
+      - run: ci/nightly/restore-history.sh
+        continue-on-error: ${{ steps.cache.outputs.cache-matched-key != '' }}
+        env:
+          GH_TOKEN: ${{ github.token }}
       - run: |
           [ ! -e runs/nightly/build/sim ] || chmod +x runs/nightly/build/sim
           ci/nightly.sh report

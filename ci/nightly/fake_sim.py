@@ -1,22 +1,28 @@
 """Stands in for `sim` in test_nightly.py. It invents the runs of a sweep, which the real `sim` merges.
 
 Each run takes one CPU second, and is a copy of the one in $TEMPLATE. $OUTCOMES maps a seed with its flags, or the name
-of a scenario file, to the fields that differ, or to "crash" or "interrupt".
+of a scenario file, to the fields that differ, or to "crash" or "interrupt". $SHRINK is "crash" or
+"interrupt" for a shrink that ends before or after it has saved a scenario.
 """
 
 import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 sim = os.environ["SIM"]
-if sys.argv[1] != "sweep":
-    os.execv(sim, sys.argv)
-
 options = dict(zip(sys.argv, sys.argv[1:]))
 scenario = options.get("--scenario", "")
 if scenario and not os.path.exists(scenario):
     sys.exit(2)
+if sys.argv[1] == "--scenario":
+    sys.exit(1)
+if sys.argv[1] != "sweep":
+    end = os.environ.get("SHRINK") if sys.argv[1] == "shrink" else None
+    if end != "crash":
+        Path(options["--out"]).write_text(" ".join(sys.argv[1:]))
+    sys.exit(134 if end else 0)
 outcomes = json.loads(os.environ["OUTCOMES"])
 header, template = json.loads(os.environ["TEMPLATE"])
 first, end = (int(seed) if seed else None for seed in options["--seeds"].split(".."))

@@ -3,6 +3,7 @@
 import json
 import math
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -24,6 +25,10 @@ SEEDS_PER_SWEEP = 1_000_000
 STORY_SEEDS = (4, 16, 128)
 NEGATIVE_SEEDS = 8
 STORE_LIVES = 1_000_000
+STORE_TEST = "the_store_keeps_its_promises"
+# Each mutant needs a build, so a night checks only one of this many shards.
+MUTANT_SHARDS = 7
+SECONDS_PER_DAY = 86400
 LOG_LINES_SHOWN = 20
 
 
@@ -52,9 +57,16 @@ def clear(directory):
 
 def write_atomically(path, text):
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_suffix(".new")
-    new.write_text(text)
+    new = path.with_name(f".{path.name}.new")
+    with new.open("w") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
     new.replace(path)
+
+
+def find_results(directories):
+    return [path for directory in directories for path in sorted(directory.rglob("results*.jsonl"))]
 
 
 def read_children_cpu_seconds():
@@ -76,27 +88,70 @@ class Plan:
 
     @staticmethod
     def load():
-        return Plan(**json.loads(PLAN.read_text())) if PLAN.exists() else None
+        try:
+            return Plan(**json.loads(PLAN.read_text()))
+        except (OSError, ValueError, TypeError):
+            return None
 
-    def name(self):
-        return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(self.started))
+
+def format_date(seconds):
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(seconds))
+
+
+def describe_commit(origin):
+    """Names the code of a plan, or of a failure in the history."""
+    return f"commit {origin.commit}" + (" with uncommitted changes" if origin.has_changes else "")
+
+
+@dataclass
+class Violation:
+    """A seed that has violated a check."""
+
+    # What all seeds with this failure have in common, even at another commit.
+    signature: str
+    # The line of a panic.
+    position: str | None
+    # The check, and the symptom of this seed.
+    heading: str
+    seed: int
+    command: str
+
+    @staticmethod
+    def of(failure):
+        """Converts a failure of `sim merge --json`."""
+        return Violation(failure["signature"], failure.get("position"), failure["heading"], failure["seeds"][0], failure["replay"])
+
+    @property
+    def identity(self):
+        return self.signature, self.position
+
+    @property
+    def is_simulated(self):
+        """Whether the command runs one seed of `sim`."""
+        return " --seed " in self.command
+
+    def split_command(self):
+        """Returns the part of the command that starts `sim`, and the flags."""
+        simulator, flags = self.command.split(" --seed ", 1)
+        return simulator, f"--seed {flags}"
 
 
 @dataclass
 class Status:
-    plan_started: float
+    # The fields of the `Plan`, so that the directory of a job can be read alone.
+    plan: dict
     has_finished: bool = False
     cpu_seconds: float = 0
     # The reasons to fail the run.
     problems: list = field(default_factory=list)
+    # The fields of each `Violation` that is in no results file.
+    violations: list = field(default_factory=list)
     # The text that the page shows for the job.
     output: str = ""
 
 
 class JobError(Exception):
-    def __init__(self, message, exit_code=None):
-        super().__init__(message)
-        self.exit_code = exit_code
+    pass
 
 
 class Job:
@@ -105,16 +160,22 @@ class Job:
         self.plan = plan
         self.directory = OUT / name
         self.results = self.directory / "results"
+        # The results of another build, which cannot be merged with the others.
+        self.controls = self.directory / "controls"
         self.log = self.directory / "log.txt"
         self.status_file = self.directory / "status.json"
-        self.status = Status(plan.started)
+        self.status = Status(asdict(plan))
+
+    def read_status(self):
+        try:
+            return Status(**json.loads(self.status_file.read_text()))
+        except (OSError, ValueError, TypeError):
+            return None
 
     def load(self):
         """Reads the status, and returns whether the job has started in this run, rather than an earlier one."""
-        if not self.status_file.exists():
-            return False
-        status = Status(**json.loads(self.status_file.read_text()))
-        if status.plan_started != self.plan.started:
+        status = self.read_status()
+        if status is None or status.plan["started"] != self.plan.started:
             return False
         self.status = status
         return True
@@ -124,6 +185,8 @@ class Job:
 
     def perform(self, work):
         print(f"{self.name}: started, see {self.log}", flush=True)
+        # A job reads the working tree, which may have been edited since the build.
+        self.status.plan["has_changes"] |= subprocess.call(["git", "diff", "--quiet", self.plan.commit, "--"]) != 0
         clear(self.directory)
         self.log.touch()
         self.save()
@@ -154,17 +217,17 @@ class Job:
             if "--json" not in command:
                 log.write(done.stdout)
         if done.returncode not in codes:
-            raise JobError(f"`{line}` ended with exit code {done.returncode}", done.returncode)
+            raise JobError(f"`{line}` ended with exit code {done.returncode}")
         return done
 
-    def summarise(self, *arguments, timeout=None):
+    def summarise(self, *arguments):
         """Runs `sim sweep` or `sim merge`, and returns the summary whatever the verdicts are."""
-        return json.loads(self.run(SIM, *arguments, "--json", codes=VERDICT_CODES, timeout=timeout).stdout)
+        return json.loads(self.run(SIM, *arguments, "--json", codes=VERDICT_CODES).stdout)
 
-    def sweep(self, directory, first, count, *flags, timeout=None):
+    def sweep(self, directory, first, count, *flags):
         """Sweeps `count` seeds, or an open range if that is None."""
         seeds = f"{first}.." if count is None else f"{first}..{first + count}"
-        return self.summarise("sweep", "--seeds", seeds, "--out", self.results / directory, *flags, timeout=timeout)
+        return self.summarise("sweep", "--seeds", seeds, "--out", self.results / directory, *flags)
 
 
 def list_jobs(plan):
@@ -229,23 +292,37 @@ def describe_gap(summary):
 
 
 def check_regressions(job):
-    directory = os.environ.get("MUTANT_DIR", TARGET / "builds/mutants")
+    directory = Path(os.environ.get("MUTANT_DIR", TARGET / "builds/mutants"))
+    shard = int(job.plan.started) // SECONDS_PER_DAY % MUTANT_SHARDS
+    command = ["ci/mutants.sh", "--regressions", "--shard", f"{shard}/{MUTANT_SHARDS}"]
     # With exit code 3, a scenario is fragile, but still catches its mutant.
-    done = job.run("ci/mutants.sh", "--regressions", codes=(0, 1, 3), MUTANT_DIR=directory)
+    done = job.run(*command, "--controls", job.controls, codes=(0, 1, 3), MUTANT_DIR=directory)
     if done.returncode == 1:
-        job.status.problems.append("A regression scenario no longer tests its mutant; see `ci/mutants.sh --regressions`.")
+        job.status.problems.append(f"A regression scenario no longer tests its mutant; see `{shlex.join(command)}`.")
     job.show(job.log.read_text(errors="replace"))
 
 
 def search_store(job):
-    test = ["cargo", "test", "--locked", "--profile", "quick", "-p", "gamekeeper-core", "--lib"]
+    test = ["cargo", "test", "--locked", "--profile", "quick", "-p", "gamekeeper-core", "--lib", STORE_TEST]
     # Cargo has the same exit code for a failed build and a failed test.
     job.run(*test, "--no-run")
     seeds = {"STORE_SEARCH_FIRST": str(job.plan.first), "STORE_SEARCH_LIVES": str(STORE_LIVES)}
-    done = job.run(*test, "the_store_keeps_its_promises", "--", "--show-output", codes=(0, 101), RUST_BACKTRACE="0", **seeds)
+    done = job.run(*test, "--", "--show-output", codes=(0, 101), RUST_BACKTRACE="0", **seeds)
     job.show("\n".join(done.stdout.splitlines()[-LOG_LINES_SHOWN:]))
     if done.returncode:
-        job.status.problems.append(f"The store has broken a promise; the trace is in `{job.log}`.")
+        job.status.violations.append(asdict(parse_store_violation(done.stdout, test, seeds)))
+
+
+def parse_store_violation(output, test, seeds):
+    """Reads the output of a failed search. After a crash, which names no seed, the command repeats the whole search."""
+    promise = re.search(r"^broken promise: (.*)", output, re.MULTILINE)
+    path = re.search(r"STORE_SEARCH_REPLAY=([\d,]+)", output)
+    panic = re.search(r"panicked at (\S+):$", output, re.MULTILINE)
+    signature = f"the store breaks a promise: {promise[1]}" if promise else "the search of the store crashes"
+    variables = {"STORE_SEARCH_REPLAY": path[1]} if path else seeds
+    seed = path[1].split(",")[-1] if path else seeds["STORE_SEARCH_FIRST"]
+    command = " ".join([*(f"{name}={value}" for name, value in variables.items()), *test])
+    return Violation(signature, position=panic and panic[1], heading=signature, seed=int(seed), command=command)
 
 
 def install_valgrind():

@@ -1,6 +1,7 @@
 """Sweep new seeds, check the scenarios and the regressions, search the store, and benchmark the commit path.
 
 Tests the working tree, replaces runs/nightly, and writes runs/nightly/report/report.md.
+A failure stays in runs/nightly-history, and fails every run until it is listed as known or fixed.
 
 A scheduler runs the jobs separately, and passes their directories in runs/nightly on:
   1. build, which takes the options
@@ -17,6 +18,7 @@ import time
 
 import jobs
 import report
+from history import History
 from jobs import Plan
 
 BUDGET_DEFAULT = 120
@@ -54,7 +56,7 @@ def make_plan(budget=BUDGET_DEFAULT, shards=1, first=None, previous=None):
         previous=previous or resolve_commit(read_output("ci/steps/commit-before.sh", "1 day ago")),
         budget_minutes=budget,
         shards=shards,
-        first=int(time.time()) // 86400 * SEEDS_PER_DAY if first is None else first,
+        first=int(time.time()) // jobs.SECONDS_PER_DAY * SEEDS_PER_DAY if first is None else first,
     )
 
 
@@ -84,7 +86,7 @@ def main():
     plan = make_plan(**options) if starts_run else Plan.load()
     if plan is None:
         if selected != ["report"]:
-            parser.error(f"{jobs.PLAN} is missing; run the job `build` first")
+            parser.error(f"{jobs.PLAN} is missing or unreadable; run the job `build` first")
         plan = make_plan()
     names = [*jobs.list_jobs(plan), "report"]
     for name in selected:
@@ -95,6 +97,12 @@ def main():
     if "benchmark" in selected and not jobs.install_valgrind():
         parser.error("the job `benchmark` needs Valgrind; install it, or name the other jobs")
 
+    if selected != ["report"]:
+        # The jobs replace their directories, which may have failures that no report has read.
+        try:
+            History().record_jobs(Plan.load() or plan)
+        except OSError as error:
+            parser.error(f"cannot add the earlier results in {jobs.OUT} to the history: {error}; correct that first")
     if starts_run:
         jobs.clear(jobs.OUT)
     for name, work in jobs.list_jobs(plan).items():

@@ -1,129 +1,125 @@
-"""Decides whether a nightly run has passed, and writes its page."""
+"""Records and shrinks the failures of a nightly run, decides whether it has passed, and writes its page."""
 
-import json
+import os
 import shlex
+import shutil
+import tempfile
 import textwrap
 from pathlib import Path
 
-from jobs import SIM, Job, JobError, count_verdicts, list_jobs, write_atomically
+from history import DIRECTORY, FIXED, KNOWN, History
+from jobs import OUT, SIM, Job, JobError, count_verdicts, describe_commit, find_results, format_date, list_jobs, write_atomically
 
-HISTORY = Path("runs/nightly-history/nights.jsonl")
-# The violations whose seeds have not been valid since they were found.
-UNRESOLVED = HISTORY.with_name("unresolved.json")
-KNOWN = "ci/known-failures.txt"
+PAGE = OUT / "report/report.md"
+# The report's copy of the history, to which the page links.
+HISTORY_COPY = PAGE.with_name("history")
 UNDECIDED_PERCENT_MAX = 1
-# A replay that hangs must not prevent the page.
-REPLAY_SECONDS_MAX = 600
-
-# The classes of failures, in the order of the page.
-CLASSES = {
-    "New failures": "",
-    "Open failures": "An earlier run has found these too.",
-    "Known failures": f"These are listed in `{KNOWN}`, and do not fail the run.",
-    "Fixed failures": "The seed is valid now, and no other seed failed in this way. "
-    "An unrelated edit can have that effect too, because it changes what a seed does.",
-    "Failures not seen": "No seed failed in this way, but no replay has confirmed a fix in this run.",
-    "Runs without a verdict": "",
-}
+# The CPU time for shrinking one failure, and for all failures of a run.
+SHRINK_SECONDS = 120
+SHRINK_SECONDS_TOTAL = 1200
+# A simulator that hangs must not prevent the page.
+HANG_SECONDS = 600
 
 
 def format_block(text):
     return textwrap.indent(text.rstrip(), "    ")
 
 
-def describe(failure):
-    """Formats a failure of `sim merge --json` so that it can be pasted into a shell."""
-    comments = [f"{failure['count']} x {failure['signature']}"]
-    if "position" in failure:
-        comments.append(f"at {failure['position']}")
-    if failure["seen"]:
-        comments.append(f"already seen on {failure['seen']['since']}")
-    return textwrap.indent("\n".join(comments), "# ") + "\n" + failure["replay"]
+def shrink(job, entry, seconds):
+    """Adds a shrunk scenario and its page to an entry, as far as that is possible."""
+    _, flags = entry.first.split_command()
+    with tempfile.TemporaryDirectory() as directory:
+        scenario = Path(directory, "shrunk.toml")
+        run = Path(directory, "run")
+        page = Path(directory, "shrunk.html")
+        try:
+            job.run(SIM, "shrink", *shlex.split(flags), "--budget", f"{seconds}s", "--out", scenario, timeout=HANG_SECONDS)
+        except JobError as error:
+            # The file has the smallest scenario up to then.
+            job.show(f"Shrinking did not finish: {error}.")
+        try:
+            job.run(SIM, "--scenario", scenario, "--out", run, "--json", codes=(1,), timeout=HANG_SECONDS)
+            write_atomically(entry.shrunk_scenario, scenario.read_text())
+            job.run(SIM, "report", run, "--out", page, "--json", timeout=HANG_SECONDS)
+            write_atomically(entry.shrunk_page, page.read_text())
+        except (JobError, OSError) as error:
+            job.show(f"Seed {entry.first.seed} has no shrunk page: {error}.")
 
 
-def classify(failure):
-    if failure["verdict"] != "invalid":
-        return "Runs without a verdict"
-    if failure["known"]:
-        return "Known failures"
-    return "Open failures" if failure["seen"] else "New failures"
+def format_command(command, origin):
+    """Adds the commit of a sighting or a plan, because a command reproduces nothing at another one."""
+    return f"{command}   # at {describe_commit(origin)}"
 
 
-def list_replay_flags(failure):
-    """Returns the flags of a replay command that follow the seed."""
-    words = shlex.split(failure["replay"])
-    return words[words.index("--seed") + 2 :]
-
-
-def has_lost_scenario(failure):
-    flags = list_replay_flags(failure)
-    return "--scenario" in flags and not Path(flags[flags.index("--scenario") + 1]).exists()
-
-
-def replay(job, directory, failure):
-    """Adds a run of the failure's seed to the job's results, and returns whether it is valid."""
-    try:
-        summary = job.sweep(directory, failure["seeds"][0], 1, *list_replay_flags(failure), timeout=REPLAY_SECONDS_MAX)
-    except JobError as error:
-        job.show(f"An earlier failure could not be replayed: {error}")
-        # With exit code 2, `sim` has rejected the command, as after the removal of a scenario.
-        if error.exit_code != 2:
-            job.status.problems.append(f"An earlier failure now crashes or hangs the simulator: `{failure['replay']}`.")
-        return False
-    return "valid" in summary["verdicts"]
-
-
-def find_results(directories):
-    return [path for directory in directories for path in directory.rglob("results*.jsonl")]
+def describe(entry, is_known):
+    """Yields the paragraphs about an entry of the history."""
+    first = entry.first
+    copy = HISTORY_COPY / entry.directory.name
+    yield f"### `` {first.heading} ``"
+    if entry.shrunk_page.exists():
+        yield f"[The page of the shrunk run]({os.path.relpath(copy / entry.shrunk_page.name, PAGE.parent)})"
+    place = f", in `{first.position}`" if first.position else ""
+    yield f"Found on {first.date} at {describe_commit(first)}{place}:"
+    commands = [first.command]
+    if entry.shrunk_scenario.exists():
+        simulator, _ = first.split_command()
+        commands.append(f"{simulator} --scenario {copy / entry.shrunk_scenario.name}")
+    yield format_block("\n".join(format_command(command, first) for command in commands))
+    if entry.last.run_started != first.run_started:
+        yield f"Last seen on {entry.last.date}:"
+        yield format_block(format_command(entry.last.command, entry.last))
+    removal = f"remove its line from `{KNOWN}`, and " if is_known else ""
+    yield f"With the fix, {removal}add this line to `{FIXED}`:"
+    yield format_block(f"{entry.id} {first.signature}")
+    if not is_known:
+        yield f"If the fix can wait, add this line to `{KNOWN}`:"
+        yield format_block(first.signature)
 
 
 class Findings:
-    """What the runs in some directories of results show."""
+    """What this run and the earlier ones have found."""
 
-    def __init__(self, directories):
-        self.directories = directories
+    def __init__(self, plan, started):
+        self.plan = plan
+        self.started = started
+        self.history = History()
         self.totals = []
-        self.failures = {name: [] for name in CLASSES}
+        self.undecided = []
         self.never_evaluated = []
 
-    def collect(self, job):
-        if not SIM.exists() or not find_results(self.directories):
-            raise JobError("there are no runs to report")
-        # New seeds seldom find a rare bug twice, so its absence alone would not show a fix.
-        earlier = json.loads(UNRESOLVED.read_text()) if UNRESOLVED.exists() else []
-        now_valid = [failure for index, failure in enumerate(earlier) if replay(job, str(index), failure)]
-        files = find_results([*self.directories, job.results])
-        history = ["--history", HISTORY, "--nightly-run", job.plan.name()]
-        summary = job.summarise("merge", *files, *history, "--known", KNOWN, "--out", job.directory / "sweeps")
+    def list_unfixed(self, is_known):
+        history = self.history
+        return [entry for entry in history.entries if not history.is_fixed(entry) and history.is_known(entry) == is_known]
 
+    def list_new(self):
+        return [entry for entry in self.list_unfixed(is_known=False) if entry.first.run_started == self.plan.started]
+
+    def collect(self, job):
+        # The history is saved first, so that no later step can lose a failure.
+        self.history.record_jobs(self.plan)
+        unshrunk = [entry for entry in self.list_new() if entry.first.is_simulated and not entry.shrunk_page.exists()]
+        for entry in unshrunk:
+            shrink(job, entry, max(1, min(SHRINK_SECONDS, SHRINK_SECONDS_TOTAL // len(unshrunk))))
+        self.history.begin_if_missing(self.plan)
+        shutil.copytree(DIRECTORY, HISTORY_COPY, dirs_exist_ok=True)
+        self.summarise(job)
+        self.check_undecided(job)
+
+    def summarise(self, job):
+        files = find_results(started.results for started in self.started)
+        if not SIM.exists() or not files:
+            raise JobError("there are no runs to report")
+        summary = job.summarise("merge", *files, "--known", KNOWN, "--out", job.directory / "sweeps")
         verdicts = ", ".join(f"{count} {verdict}" for verdict, count in summary["verdicts"].items())
-        self.totals.append(f"Of {summary['runs']} runs: {verdicts}. `sweeps/index.html` has timelines and coverage.")
-        for failure in summary["failures"]:
-            self.failures[classify(failure)].append(describe(failure))
-        violations = [failure for failure in summary["failures"] if failure["verdict"] == "invalid"]
-        if unexpected := sum(failure["count"] for failure in violations if not failure["known"]):
-            job.status.problems.append(f"Unexpected invalid runs: {unexpected}.")
-        unconfirmed = self.add_absent(summary, earlier, now_valid)
-        write_atomically(UNRESOLVED, json.dumps(violations + unconfirmed))
+        link = "[The page of the sweeps](sweeps/index.html)"
+        self.totals.append(f"Of {summary['runs']} runs: {verdicts}. {link} has timelines and coverage.")
+        self.undecided = [failure for failure in summary["failures"] if failure["verdict"] != "invalid"]
         for name, counts in summary["properties"].items():
             if not counts["violated"] and not counts.get("evaluations", {}).get("evaluated"):
                 self.never_evaluated.append(name)
-        self.check_undecided(job)
-
-    def add_absent(self, summary, earlier, now_valid):
-        """Adds the earlier and the known failures that no run had. Returns those to replay in the next run."""
-        present = {failure["signature"] for failure in summary["failures"]}
-        absent = [failure for failure in earlier if failure["signature"] not in present]
-        for failure in absent:
-            self.failures["Fixed failures" if failure in now_valid else "Failures not seen"].append(describe(failure))
-        fixed = {failure["signature"] for failure in now_valid}
-        for signature in (failure["signature"] for failure in summary["absent"] if failure["known"]):
-            advice = f"# Remove from {KNOWN} with its fix: {signature}"
-            self.failures["Fixed failures" if signature in fixed else "Failures not seen"].append(advice)
-        return [failure for failure in absent if failure not in now_valid and not has_lost_scenario(failure)]
 
     def check_undecided(self, job):
-        files = find_results(directory / "generated" for directory in self.directories)
+        files = find_results(started.results / "generated" for started in self.started)
         if not files:
             return
         summary = job.summarise("merge", *files)
@@ -132,14 +128,38 @@ class Findings:
         if undecided * 100 > summary["runs"] * UNDECIDED_PERCENT_MAX:
             job.status.problems.append(f"Over {UNDECIDED_PERCENT_MAX}% of the generated seeds have no verdict.")
 
-    def list_paragraphs(self):
+    def list_problems(self):
+        if unlisted := self.list_unfixed(is_known=False):
+            yield f"Failures that are listed neither as known nor as fixed: {len(unlisted)}."
+        yield from self.history.problems
+
+    def describe_failures(self):
+        history = self.history
+        if history.since == self.plan.started:
+            yield f"**The history was missing** from `{DIRECTORY}`. Unless this is the first run, earlier failures are lost."
+        elif history.since:
+            yield f"The history of failures begins on {format_date(history.since)}."
+        new = self.list_new()
+        known = self.list_unfixed(is_known=True)
+        earlier = [entry for entry in self.list_unfixed(is_known=False) if entry not in new]
+        for title, entries in (("New failures", new), ("Open failures", earlier), ("Known failures", known)):
+            if entries:
+                yield f"## {title}"
+            for entry in entries:
+                yield from describe(entry, history.is_known(entry))
+        if unused := sorted(set(history.known) - {entry.first.signature.strip() for entry in known}):
+            yield f"These lines of `{KNOWN}` match no open failure. Remove those that are fixed, or they hide a regression:"
+            yield format_block("\n".join(unused))
+
+    def describe_sweeps(self):
+        if not self.totals:
+            return
+        yield "## Sweeps"
         yield from self.totals
-        for name, failures in self.failures.items():
-            if failures:
-                yield from [f"## {name}", CLASSES[name], *map(format_block, failures)]
-        if self.totals:
-            yield "## Invariants that were never evaluated"
-            yield ", ".join(f"`{name}`" for name in self.never_evaluated) or "None."
+        for failure in self.undecided:
+            yield format_block(f"# {failure['count']} x {failure['heading']}\n{format_command(failure['replay'], self.plan)}")
+        yield "## Invariants that were never evaluated"
+        yield ", ".join(f"`{name}`" for name in self.never_evaluated) or "None."
 
 
 def format_costs(plan, jobs):
@@ -154,26 +174,27 @@ def write(plan):
     """Writes and prints the page, and returns whether the run has passed."""
     jobs = [Job(name, plan) for name in list_jobs(plan)]
     # The runs that a shard has finished before a crash count too.
-    findings = Findings([job.results for job in jobs if job.load()])
+    findings = Findings(plan, [job for job in jobs if job.load()])
     report = Job("report", plan)
     report.perform(findings.collect)
     jobs.append(report)
 
-    problems = [problem for job in jobs for problem in job.status.problems]
+    problems = list(findings.list_problems())
+    problems += [problem for job in jobs for problem in job.status.problems]
     problems += [f"The job `{job.name}` is missing or did not finish." for job in jobs if not job.status.has_finished]
-    changes = " with uncommitted changes" if plan.has_changes else ""
     paragraphs = [
         f"# Nightly run: {'FAILED' if problems else 'passed'}",
         "\n".join(f"- {problem}" for problem in problems),
-        f"Started on {plan.name()} at seed {plan.first}. The commands below need commit `{plan.commit}`{changes}.",
-        *findings.list_paragraphs(),
+        f"Started on {format_date(plan.started)} with seed {plan.first}, at {describe_commit(plan)}.",
+        f"On GitHub, the linked files are in the artifact `report`; unpack it to `{PAGE.parent}`.",
+        *findings.describe_failures(),
+        *findings.describe_sweeps(),
     ]
     for job in reversed(jobs):
         if job.status.output:
             paragraphs += [f"## {job.name.capitalize()}", format_block(job.status.output)]
     paragraphs += ["## Costs", format_costs(plan, jobs)]
     page = "\n\n".join(filter(None, paragraphs)) + "\n"
-    path = report.directory / "report.md"
-    path.write_text(page)
-    print(f"\n{page}\nwritten: {path}")
+    PAGE.write_text(page)
+    print(f"\n{page}\nwritten: {PAGE}")
     return not problems

@@ -5,6 +5,7 @@
 
 import json
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -19,15 +20,17 @@ SIM = Path(os.environ["SIM"]).resolve()
 INVALID = {"verdict": "invalid", "property": "P5", "records": [], "symptom": {"kind": "message", "text": "went back"}}
 UNKNOWN = {"verdict": "unknown", "why": "out of time"}
 VACUOUS = {"verdict": "vacuous", "why": "no commit"}
+ONE_FAILURE = "neither as known nor as fixed: 1."
+OTHER_SEEDS = "--budget 1 --first 5000"
 FAKES = {
-    "bin/cargo": '[ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "lives from $STORE_SEARCH_FIRST"; exit ${STORE:-0}',
+    "bin/cargo": '[ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "$STORE_OUTPUT"; exit ${STORE:-0}',
     "bin/valgrind": "exit ${VALGRIND:-0}",
     "bench/counts.py": 'echo "counted ${1:-alone}"; [ $# = 0 ] || exit ${COMPARISON:-0}; exit ${COUNTS:-0}',
-    "ci/mutants.sh": "exit ${MUTANTS:-0}",
+    "ci/mutants.sh": '[ -z "$BROKEN" ] || target/checked/sim sweep --seeds 900..901 --out "$5" >/dev/null; exit ${MUTANTS:-0}',
     "ci/simulator/criterion.sh": 'echo "timed against $PREVIOUS"',
     "ci/simulator/negative.sh": "exit ${NEGATIVE:-0}",
     "ci/steps/install-packages.sh": "exit 2",
-    "target/checked/sim": f'exec "{sys.executable}" -S ci/nightly/fake_sim.py "$@"',
+    "target/checked/sim": f'[ "$1" != merge ] || exec "$SIM" "$@"; exec "{sys.executable}" -S ci/nightly/fake_sim.py "$@"',
 }
 
 
@@ -91,11 +94,17 @@ class NightlyTest(unittest.TestCase):
             self.assertIn(problem, line)
         return page
 
+    def follow_advice(self, page, name):
+        """Replaces the list of known or of fixed failures with the first line that the page prints for it."""
+        path = f"ci/{name}-failures.txt"
+        self.write(path, re.search(rf"add this line to `{path}`:\n\n(.*)", page)[1])
+
     def test_first_run_of_a_single_commit_passes_despite_an_unevaluated_invariant(self):
         page = self.expect([])
         for text in ("never evaluated\n\n`Idle`\n", "counted alone", "timed against none", "Fixed costs"):
             self.assertIn(text, page)
-        self.assertTrue(json.loads((self.root / "runs/nightly-history/nights.jsonl").read_text())["complete"])
+        self.assertIn("history was missing", page)
+        self.assertNotIn("history was missing", self.expect([]))
 
     def test_missing_valgrind_stops_the_run_before_the_build(self):
         done = self.start("--budget 1", VALGRIND="127")
@@ -103,35 +112,84 @@ class NightlyTest(unittest.TestCase):
         self.assertIn("needs Valgrind", done.stderr)
         self.assertFalse((self.root / "runs").exists())
 
-    def test_invalid_run_fails_until_it_is_known_or_its_seed_is_valid(self):
-        seed = "1000001 --intensity 3"
-        bug = {seed: INVALID}
-        other_seeds = "--budget 1 --first 5000"
-
-        def assert_class(name, page):
-            self.assertRegex(page, rf"## {name}\n[^#]*# 1 x .*P5.*\n( +#.*\n)* +sim --seed {seed}\n")
-
-        assert_class("New failures", self.expect(["invalid runs: 1"], outcomes=bug))
-        # The history names runs by their second.
-        history = self.root / "runs/nightly-history/nights.jsonl"
-        history.write_text(history.read_text().replace("UTC", "yesterday"))
-        self.start(other_seeds, BUILD="101")
-        assert_class("Open failures", self.expect(["invalid runs: 1"], other_seeds, outcomes=bug))
-        self.write("ci/known-failures.txt", "P5: went back")
-        assert_class("Known failures", self.expect([], "report", outcomes=bug))
-        assert_class("Failures not seen", self.expect([], "report", outcomes={seed: UNKNOWN}))
-        assert_class("Fixed failures", self.expect([], "report"))
-        self.assertNotIn(seed, self.expect([], "report"))
-
-    def test_failure_of_a_deleted_scenario_is_dropped_but_not_called_fixed(self):
-        self.expect(["invalid runs"], outcomes={"story.toml": INVALID})
-        (self.root / "scenarios/story.toml").unlink()
-        self.assertIn("## Failures not seen", self.expect([]))
+    def test_failure_survives_an_edit_until_it_is_listed(self):
+        failing = self.commit("bug")
+        command = f"sim --seed 1000001 --intensity 3   # at commit {failing}\n"
+        self.assertIn("## New failures", self.expect([ONE_FAILURE], outcomes={"1000001 --intensity 3": INVALID}))
+        self.commit("the same seed passes now")
+        self.assertIn(command, self.start(OTHER_SEEDS, BUILD="101").stdout)
+        page = self.expect([ONE_FAILURE])
+        self.assertRegex(page, f"(?s)## Open failures.*{command}")
+        self.follow_advice(page, "known")
+        self.assertRegex(self.expect([], outcomes={7: INVALID}), f"(?s)## Known failures.*{command}.*Last seen.*--seed 7 ")
+        self.write("ci/known-failures.txt", "")
+        self.expect([ONE_FAILURE], "report")
+        self.follow_advice(page, "fixed")
         self.assertNotIn("P5", self.expect([], "report"))
+        self.write("ci/fixed-failures.txt", "P5: went back")
+        self.expect([ONE_FAILURE, "has the line"], "report")
 
-    def test_earlier_failure_whose_replay_crashes_still_fails(self):
-        self.expect(["invalid runs"], outcomes={7: INVALID})
-        self.expect(["`sim --seed 7`"], "--budget 1 --first 5000", outcomes={7: "crash"})
+    def test_fixed_failure_can_return_even_with_the_same_commit_and_seed(self):
+        self.follow_advice(self.expect([ONE_FAILURE], outcomes={7: INVALID}), "fixed")
+        page = self.expect([ONE_FAILURE], outcomes={7: INVALID})
+        self.assertRegex(page, r"(?s)## New failures.*--seed 7   # at commit \w+ with uncommitted changes")
+        self.expect([ONE_FAILURE])
+
+    def test_panics_in_two_lines_stay_two_failures_when_an_edit_moves_one(self):
+        def panic_at(line):
+            return INVALID | {"symptom": {"kind": "panic", "location": f"a.rs:{line}", "error": None}}
+
+        self.expect(["fixed: 2."], outcomes={1: panic_at(10), 2: panic_at(20)})
+        self.commit("edit")
+        self.expect(["fixed: 2."], outcomes={1: panic_at(25), 2: panic_at(10)})
+
+    def test_new_failure_is_shrunk_once_and_later_reports_link_its_page_first(self):
+        self.expect([ONE_FAILURE], outcomes={"story.toml": INVALID}, SHRINK="interrupt")
+        (self.root / "scenarios/story.toml").unlink()
+        page = self.expect([ONE_FAILURE], outcomes={7: INVALID})
+        linked = self.root / "runs/nightly/report" / re.search(r"\]\((.*)\)", page)[1]
+        self.assertTrue(linked.read_text().startswith("report "))
+        scenario = self.root / re.search(r"sim --scenario (\S+)", page)[1]
+        self.assertIn("shrink --seed 0 --scenario scenarios/story.toml --budget 120s", scenario.read_text())
+
+    def test_failed_shrink_loses_nothing(self):
+        self.assertIn("no shrunk page", self.expect([ONE_FAILURE], outcomes={7: INVALID}, SHRINK="crash"))
+        self.assertIn("sim --seed 7 ", self.expect([ONE_FAILURE]))
+
+    def test_unreadable_history_fails_and_is_kept_while_new_failures_are_recorded(self):
+        self.expect([ONE_FAILURE], outcomes={7: INVALID})
+        [entry] = self.root.glob("runs/nightly-history/*/entry.json")
+        intact = entry.read_text()
+        for damaged in ("", "[]", intact.replace('"P5: went back"', "null")):
+            entry.write_text(damaged)
+            self.expect([ONE_FAILURE, "unreadable"], "report")
+            self.assertEqual(entry.read_text(), damaged)
+        self.expect([ONE_FAILURE, "unreadable"], outcomes={8: INVALID | {"property": "P6"}})
+        entry.write_text(intact)
+        self.expect(["fixed: 2."])
+
+    def test_failure_is_kept_if_its_job_or_its_run_is_repeated_before_a_report(self):
+        self.start("--budget 1 --first 0 build sweep-0", outcomes={7: INVALID})
+        self.start("sweep-0", outcomes={8: INVALID | {"property": "P6"}})
+        self.write("runs/nightly/sweep-0/status.json", "")
+        self.expect(["fixed: 2."], OTHER_SEEDS)
+
+    def test_malformed_results_are_a_failure_and_hide_no_other(self):
+        self.start("--budget 1 --first 0 build sweep-0", outcomes={7: INVALID})
+        self.write("runs/nightly/sweep-0/results/scenarios/results.jsonl", "garbage\n")
+        self.assertRegex(self.expect(["fixed: 2."], OTHER_SEEDS), "--first 0 .* build sweep-0")
+
+    def test_history_is_restored_from_the_latest_artifact_that_has_one(self):
+        self.expect([ONE_FAILURE], outcomes={7: INVALID})
+        shutil.move(self.root / "runs/nightly/report", self.root / "artifact-20")
+        shutil.rmtree(self.root / "runs")
+        self.write("artifact-30/log.txt", "")
+        restore = ["env", f"PATH={self.root}/bin:{os.environ['PATH']}", "GITHUB_REPOSITORY=a/b", "ci/nightly/restore-history.sh"]
+        self.write("bin/gh", "#!/bin/sh\nexit 1")
+        self.assertEqual(subprocess.call(restore, cwd=self.root), 1)
+        self.write("bin/gh", '#!/bin/sh\n[ "$1" = api ] || exec cp -R "artifact-$3" "$7"; printf "1 10\\n3 30\\n2 20\\n"')
+        subprocess.check_call(restore, cwd=self.root)
+        self.assertNotIn("history was missing", self.expect([ONE_FAILURE]))
 
     def test_scenario_fails_only_if_no_seed_tests_its_story(self):
         missed = {"story.toml": {"required_probes": ["rare"]}}
@@ -145,11 +203,18 @@ class NightlyTest(unittest.TestCase):
         self.expect(["its mutant"], MUTANTS="1")
         self.expect([], "regressions report", MUTANTS="3")
 
-    def test_failed_search_of_the_store_fails_and_is_shown(self):
-        self.assertIn("lives from 7", self.expect(["broken a promise"], "--budget 1 --first 7", STORE="101"))
+    def test_regression_that_fails_without_its_mutant_is_kept(self):
+        self.expect([ONE_FAILURE, "its mutant"], outcomes={900: INVALID}, MUTANTS="1", BROKEN="1")
+        self.expect([ONE_FAILURE])
+
+    def test_failed_or_crashed_search_of_the_store_is_kept(self):
+        self.expect([ONE_FAILURE], STORE="101", STORE_OUTPUT="broken promise: no loss\nreplay: STORE_SEARCH_REPLAY=3,9 cargo test")
+        self.expect(["fixed: 2."], OTHER_SEEDS, STORE="101")
+        page = self.expect(["fixed: 2."])
+        self.assertRegex(page, "(?s)no loss.*STORE_SEARCH_REPLAY=3,9 cargo test .*STORE_SEARCH_FIRST=5000 ")
 
     def test_missing_shard_fails_even_if_an_earlier_run_has_left_its_results(self):
-        self.start("--budget 1 --first 0 --shards 2 build sweep-1", outcomes={1: INVALID})
+        self.start("--budget 1 --first 0 --shards 2 build sweep-1")
         shard = self.root / "runs/nightly/sweep-1"
         shutil.copytree(shard, self.root / "stale")
         self.expect(["`sweep-1`"], "--budget 1 --shards 2 build sweep-0 scenarios regressions store benchmark report")
@@ -158,7 +223,7 @@ class NightlyTest(unittest.TestCase):
 
     def test_unfinished_shard_fails_and_its_runs_are_reported(self):
         for end in ("crash", "interrupt"):
-            self.expect(["invalid runs", "`sweep-0`"], outcomes={1: INVALID, 2: end})
+            self.expect([ONE_FAILURE, "`sweep-0`"], outcomes={1: INVALID, 2: end})
 
     def test_missing_or_failed_build_yields_a_page(self):
         everything = ["build", "sweep-0", "scenarios", "regressions", "store", "benchmark", "report"]
