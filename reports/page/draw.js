@@ -17,7 +17,7 @@ const SERVER_BAR = 20, CLIENT_BAR = 10, MARK_MIN = 10, GAP = 8;
 // Routine events are hidden in a band of this many pixels if it has too many events.
 const BAND = 24, BAND_EVENTS_MAX = 16;
 // Finding a place for a label takes time, so only the most important events try.
-const LABELLED_MAX = 300;
+const LABELLED_MAX = 300, PIXELS_PER_LABEL = 50;
 // The rows of fault labels in one lane, and the lines of one label. Further labels appear when the reader zooms in.
 const FAULT_ROWS_MAX = 5, FAULT_LINES_MAX = 3;
 // The rows for the labels of messages and other events: above one server, and above all together.
@@ -365,10 +365,10 @@ function labelEvent(entry) {
 function labelEntries() {
   const rank = (entry) => (explaining.has(entry) ? 4 : 0) + (isNotable(entry) ? 2 : 0) + (entry.to.length ? 1 : 0);
   const entries = drawn.map(([, , index]) => run.entries[index]).sort((a, b) => rank(b) - rank(a) || b.time - a.time);
-  // In an overview, more labels would hide the story.
-  const isOverview = entries.filter((entry) => entry.to.length).length * BAND > width - LEFT;
+  const fullAt = labels.length + (width - LEFT) / PIXELS_PER_LABEL;
   for (const entry of entries.slice(0, LABELLED_MAX)) {
-    if (isOverview && !explaining.has(entry) && !(isNotable(entry) && entry.to.length)) continue;
+    // In a full view, more labels would hide the important ones.
+    if (labels.length >= fullAt && !explaining.has(entry) && !(isNotable(entry) && entry.to.length)) continue;
     if (entry.to.length) labelMessage(entry);
     else if (isNotable(entry)) labelEvent(entry);
   }
