@@ -1,5 +1,6 @@
 //! Generates an *episode*: a settled ensemble with dozens of mostly idle clients, and one to three
-//! faults or operator actions, or a slow network. `checks::promises` checks what the clients observe.
+//! faults or operator actions, a slow network, or a short fault that repeats. `checks::promises` checks
+//! what the clients observe.
 //!
 //! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
 //! clients usually need a second fault during its recovery from the first.
@@ -13,9 +14,9 @@ use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX};
 use super::operator::PlannedAction;
 use super::operator_plan::{generate_action, names_servers};
 use super::profile::{PRODUCTION_TICK_MS, near_a_timeout};
-use super::slow_network;
 use super::triggers::interrupt_reconfigurations;
 use super::types::{STORM_MS, Scenario, Start, Workload};
+use super::{repeated_faults, slow_network};
 use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target, Trigger};
@@ -32,6 +33,10 @@ const OPERATED_PERMILLE: u64 = 150;
 const LEADER_DISK_PERMILLE: u64 = 150;
 /// Share of the remaining episodes of an ensemble in which the network stays slow.
 const SLOW_NETWORK_PERMILLE: u64 = 250;
+/// Share of the episodes without any of these in which a short fault repeats.
+const REPEATED_PERMILLE: u64 = 200;
+/// That share for a sole voter, which has no other lasting condition.
+const SOLE_REPEATED_PERMILLE: u64 = 400;
 /// Share of the faults after a leader's fault that wait for the victim to change its role.
 const TRIGGERED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
@@ -133,6 +138,15 @@ fn is_about_slow_network(scenario: &Scenario) -> bool {
         && !is_operated(scenario.seed)
         && !is_about_leader_disk(scenario)
         && fork(scenario.seed, "slow network").chance(SLOW_NETWORK_PERMILLE)
+}
+
+fn has_repeated_faults(scenario: &Scenario) -> bool {
+    let permille = if scenario.cluster.voters == 1 {
+        SOLE_REPEATED_PERMILLE
+    } else {
+        REPEATED_PERMILLE
+    };
+    fork(scenario.seed, "repeated faults").chance(permille)
 }
 
 /// Lowers the limits on a log's lag to what the writes of an episode can reach. Slow disks keep their
@@ -318,6 +332,9 @@ impl Script {
         } else if is_about_slow_network(scenario) {
             // Any other fault would end the promise. Storms have those combinations.
             script.plan = slow_network::generate(scenario, &mut generator.rng);
+            return script;
+        } else if has_repeated_faults(scenario) {
+            script.plan = repeated_faults::generate(scenario, &mut generator.rng);
             return script;
         } else {
             script.plan = generator.first_fault();

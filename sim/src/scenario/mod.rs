@@ -13,6 +13,7 @@ mod needs;
 mod operator;
 mod operator_plan;
 pub(crate) mod profile;
+mod repeated_faults;
 mod sample;
 mod shrink;
 mod slow_network;

@@ -30,6 +30,7 @@ const INCIDENT_PERMILLE: u64 = 120;
 const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
 const SLOW_NETWORK_PERMILLE: u64 = 100;
+const REPEATED_PERMILLE: u64 = 50;
 const SWARM_PERMILLE: u64 = 500;
 /// The probability that a run with a swarm gets one of [`INTERLEAVINGS`], if it has room for it.
 const INTERLEAVING_PERMILLE: u64 = 600;
@@ -769,7 +770,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         for feature in &settings.profile {
             plan.extend(faults_of(*feature, scenario, rng));
         }
-        plan.extend(generate_slow_network(scenario));
+        plan.extend(generate_lasting_condition(scenario));
     }
     plan.extend(super::triggers::generate(scenario, usual.phases.faults_ms));
     plan.retain(|planned| planned.at_ms + planned.delay_ms() < faults_ms);
@@ -777,15 +778,22 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
     plan
 }
 
-/// Gives some storms a slow network, so that their other faults meet timeouts that have adapted.
-fn generate_slow_network(scenario: &Scenario) -> Vec<PlannedFault> {
-    let rng = &mut fork(scenario.seed, "slow network");
-    let is_possible = scenario.cluster.voters > 1 && !scenario.settings.has(Feature::Calm);
-    if !is_possible || !rng.chance(SLOW_NETWORK_PERMILLE) {
+/// Gives some storms a slow network or a short fault that repeats, so that their other faults meet
+/// timeouts that have adapted.
+fn generate_lasting_condition(scenario: &Scenario) -> Vec<PlannedFault> {
+    if scenario.settings.has(Feature::Calm) {
         return Vec::new();
     }
+    let rng = &mut fork(scenario.seed, "slow network");
+    let generate = if scenario.cluster.voters > 1 && rng.chance(SLOW_NETWORK_PERMILLE) {
+        super::slow_network::generate
+    } else if rng.chance(REPEATED_PERMILLE) {
+        super::repeated_faults::generate
+    } else {
+        return Vec::new();
+    };
     let start_ms = rng.range(0, scenario.phases.faults_ms * 3 / 4);
-    let mut plan = super::slow_network::generate(scenario, rng);
+    let mut plan = generate(scenario, rng);
     for planned in &mut plan {
         planned.at_ms += start_ms;
     }

@@ -1,5 +1,6 @@
-//! `TimelyExpiry`: an available leader expires a session one timeout after the last moment at which it
-//! *may* have learned of activity. The time in which it had no healthy quorum does not count.
+//! `TimelyExpiry`: a leader expires a session one timeout after the last moment at which it *may* have
+//! learned of activity. Its pauses and the time without a quorum suspend that deadline, and do not
+//! restart it. An available leader also commits the expiry in time.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -7,142 +8,218 @@ use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::health::HealthModel;
 use crate::model::observation::{Fact, FactKind, Observation};
-use crate::model::sessions::Sessions;
+use crate::model::sessions::{Session, Tenure};
 use crate::record::cluster_state::with_cluster_state;
 use crate::scenario::{TIMEOUT_TICKS_MAX, session_margin_ms};
-use crate::setup::exemption::Exemption;
-use gamekeeper_core::base::Epoch;
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{Epoch, ServerId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::ops::Range;
 
+/// The time in which clients can reconnect after a pause. A session gets it once per heartbeat.
+const RECONNECT_TICKS: u64 = 2;
+
 #[derive(Default)]
 struct TimelyExpiry {
-    /// The intervals without an available leader, oldest first.
-    outages_ns: Vec<Range<u64>>,
-    /// The last tick with an available leader.
-    available_ns: u64,
+    /// The clock of the leader with the latest epoch.
+    clock: Option<ExpiryClock>,
 }
 
 inventory::submit!(Registration::new::<TimelyExpiry>(
     &[Invariant::TimelyExpiry],
     Lifetime::Run,
-    &[FactKind::Tick]
+    &[FactKind::StepBegan, FactKind::Tick]
 ));
 
 impl Check for TimelyExpiry {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
-        let Fact::Tick(tick) = seen.fact else { return };
         let now_ns = seen.at_ns;
-        if let Some(since_ns) = model.health().availability.leader_since {
-            if self.available_ns < since_ns {
-                self.outages_ns.push(self.available_ns..since_ns);
+        let Fact::Tick(tick) = seen.fact else {
+            if let Some(clock) = &mut self.clock
+                && clock.leader == seen.server()
+            {
+                clock.sample(now_ns, model);
             }
-            self.available_ns = now_ns;
-        }
-        let sessions = model.sessions();
-        let has_unresponsive = sessions
-            .open
-            .values()
-            .any(|it| it.active_ns + it.timeout_ns_max < now_ns);
-        let Some((leader, epoch)) = model.servers().leadership().filter(|_| has_unresponsive)
-        else {
             return;
         };
-        let HealthModel {
-            bounds,
-            availability,
-            stability,
-            ..
-        } = model.health();
-        let available_since = availability.servers[&leader].available_since;
-        let exemptions =
-            bounds.timing_exemption() | Exemption::Unavailable.when(available_since.is_none());
-        let available_ns = available_since.unwrap_or(0);
-        // One tick for rounding, and the margin of the longest session.
-        let late_ms = bounds.tick_ms + session_margin_ms(TIMEOUT_TICKS_MAX * bounds.tick_ms);
-        let available = Deadline {
-            since_ns: available_ns.max(stability.transfer_deadline_ns),
-            decide_ns: late_ms * NS_PER_MS + bounds.renewal_ns + bounds.response_ns,
-            commit_ns: bounds.request_ns,
-            outages_ns: &[],
+        let leadership = model.servers().leadership();
+        self.clock
+            .take_if(|clock| leadership != Some((clock.leader, clock.epoch)));
+        let Some((leader, epoch)) = leadership else {
+            return;
         };
-        // A stable cluster has no backlog, so it gets no extra time to commit.
-        let stable = Deadline {
-            since_ns: available
-                .since_ns
-                .max(stability.disturbed_ns + bounds.settle_ns),
-            commit_ns: 0,
-            ..available
+        let clock = self
+            .clock
+            .get_or_insert_with(|| ExpiryClock::new(leader, epoch, now_ns));
+        let sessions = model.sessions();
+        let mut unresponsive = sessions
+            .open
+            .iter()
+            .filter(|(_, session)| session.active_ns + session.timeout_ns_max < now_ns)
+            .peekable();
+        let (Some(tenure), Some(_)) = (sessions.tenures.get(&epoch), unresponsive.peek()) else {
+            return;
         };
-        // Only a fault of the leader itself may restart the timeouts. Other outages suspend them.
-        let healthy_ns = availability.servers[&leader]
-            .healthy_since
-            .unwrap_or(now_ns);
-        let suspended = Deadline {
-            since_ns: healthy_ns.max(stability.transfer_deadline_ns),
-            outages_ns: &self.outages_ns,
-            ..available
-        };
-        let what = [available, stable, suspended]
-            .into_iter()
-            .find_map(|deadline| find_overdue(sessions, now_ns, epoch, deadline));
-        let found = what.map(|it| {
-            with_cluster_state(
-                vec![model.source(leader, now_ns).cite(it)],
-                model,
-                &tick.outstanding,
-            )
+        let health = model.health();
+        let overdue = unresponsive.find(|(id, session)| {
+            let is_decided = session.is_closing || sessions.expiring.contains(&(epoch, **id));
+            let deadline_ns = available_deadline_ns(session, is_decided, tenure, health);
+            deadline_ns.is_some_and(|deadline_ns| deadline_ns < now_ns)
+                || clock.has_missed(session, is_decided, tenure, health)
         });
-        findings.forbid_unless(Invariant::TimelyExpiry, exemptions, found);
+        let found = overdue.map(|(id, session)| {
+            let what = format!(
+                "has not expired session {:#x}, with a timeout of {}, although its client has been \
+                 unresponsive since {}",
+                id.0,
+                seconds(session.timeout_ns_max),
+                seconds(session.active_ns)
+            );
+            let cited = model.source(leader, now_ns).cite(what);
+            with_cluster_state(vec![cited], model, &tick.outstanding)
+        });
+        findings.forbid_unless(
+            Invariant::TimelyExpiry,
+            health.bounds.timing_exemption(),
+            found,
+        );
     }
 }
 
-/// How long a leader has to expire a session, in addition to the session's timeout.
-#[derive(Clone, Copy, Debug)]
-struct Deadline<'a> {
-    /// No timeout is assumed to have started before this time.
-    since_ns: u64,
-    decide_ns: u64,
-    /// The further time to commit the decision.
-    commit_ns: u64,
-    /// The intervals in which no timeout is assumed to have run, oldest first.
-    outages_ns: &'a [Range<u64>],
+/// The time from the end of a session's timeout to the decision to expire it.
+fn decision_ns(health: &HealthModel) -> u64 {
+    let bounds = &health.bounds;
+    // One tick for rounding, and the margin of the longest session.
+    let late_ms = bounds.tick_ms + session_margin_ms(TIMEOUT_TICKS_MAX * bounds.tick_ms);
+    late_ms * NS_PER_MS + bounds.renewal_ns + bounds.response_ns
 }
 
-impl Deadline<'_> {
-    /// The end of a timeout that began at `start_ns`, or of the last outage if that is later.
-    fn timeout_end_ns(&self, start_ns: u64, timeout_ns: u64) -> u64 {
-        let overlap = |outage: &Range<u64>| outage.end.saturating_sub(outage.start.max(start_ns));
-        let suspended_ns: u64 = self.outages_ns.iter().map(overlap).sum();
-        let resumed_ns = self.outages_ns.last().map_or(0, |it| it.end);
-        resumed_ns.max(start_ns + timeout_ns + suspended_ns)
-    }
+/// When the session must have ended, if the leader is available. However long the earlier outages
+/// were, they extend a session no further than a heartbeat at their end.
+fn available_deadline_ns(
+    session: &Session,
+    is_decided: bool,
+    tenure: &Tenure,
+    health: &HealthModel,
+) -> Option<u64> {
+    let running_ns = tenure
+        .pauses
+        .last()
+        .map_or(tenure.established_ns, |pause| pause.end);
+    let start_ns = session
+        .active_ns
+        .max(running_ns)
+        .max(health.availability.leader_since?)
+        .max(health.stability.transfer_deadline_ns);
+    let commit_ns = u64::from(is_decided) * health.bounds.request_ns;
+    // A stable cluster has no backlog, so it gets no extra time to commit.
+    let stable_ns = health.stability.disturbed_ns + health.bounds.settle_ns;
+    Some(
+        stable_ns.clamp(start_ns, start_ns + commit_ns)
+            + session.timeout_ns_max
+            + decision_ns(health),
+    )
 }
 
-/// Describes a session that the leader of `epoch` should have expired by now.
-fn find_overdue(
-    sessions: &Sessions,
-    now_ns: u64,
+/// The time in which one leader's timeouts run. It is sampled at the leader's steps, because the
+/// conductor's ticks are further apart than repeated faults can be.
+struct ExpiryClock {
+    leader: ServerId,
     epoch: Epoch,
-    deadline: Deadline<'_>,
-) -> Option<String> {
-    let tenure = sessions.tenures.get(&epoch)?;
-    let last_pause = tenure.pauses.last();
-    let running_ns = last_pause.map_or(tenure.established_ns, |pause| pause.end);
-    let (id, session) = sessions.open.iter().find(|(id, session)| {
-        let is_decided = session.is_closing || sessions.expiring.contains(&(epoch, **id));
-        let slack_ns = deadline.decide_ns + u64::from(is_decided) * deadline.commit_ns;
-        let start_ns = session.active_ns.max(running_ns).max(deadline.since_ns);
-        deadline.timeout_end_ns(start_ns, session.timeout_ns_max) + slack_ns < now_ns
-    })?;
-    Some(format!(
-        "has not expired session {:#x}, with a timeout of {}, although its client has been \
-         unresponsive since {}",
-        id.0,
-        seconds(session.timeout_ns_max),
-        seconds(session.active_ns)
-    ))
+    since_ns: u64,
+    sampled_ns: u64,
+    /// The sample before that. The leader has had time to act on all that was due by then.
+    handled_ns: u64,
+    /// The intervals in which the leader may have had no quorum, in order and without overlaps.
+    outages_ns: Vec<Range<u64>>,
+}
+
+impl ExpiryClock {
+    fn new(leader: ServerId, epoch: Epoch, now_ns: u64) -> ExpiryClock {
+        ExpiryClock {
+            leader,
+            epoch,
+            since_ns: now_ns,
+            sampled_ns: now_ns,
+            handled_ns: now_ns,
+            outages_ns: Vec::new(),
+        }
+    }
+
+    fn sample(&mut self, now_ns: u64, model: &ClusterModel) {
+        if now_ns < self.sampled_ns + model.health().bounds.delays.ping_ms * NS_PER_MS {
+            return;
+        }
+        self.handled_ns = std::mem::replace(&mut self.sampled_ns, now_ns);
+        let Some(mut outage) = self.find_outage(now_ns, model) else {
+            return;
+        };
+        while let Some(earlier) = self
+            .outages_ns
+            .pop_if(|earlier| earlier.end >= outage.start)
+        {
+            outage.start = outage.start.min(earlier.start);
+            outage.end = outage.end.max(earlier.end);
+        }
+        self.outages_ns.push(outage);
+    }
+
+    /// If the leader may now be unable to renew sessions, returns the interval that this sample covers.
+    fn find_outage(&self, now_ns: u64, model: &ClusterModel) -> Option<Range<u64>> {
+        let HealthModel { bounds, quorum, .. } = model.health();
+        let process = &model.server(self.leader).process;
+        let tick_ns = bounds.tick_ms * NS_PER_MS;
+        let timeout_ns = bounds.delays.leader_timeout_ms * NS_PER_MS;
+        let next_sample_ns = now_ns + 2 * bounds.delays.ping_ms * NS_PER_MS;
+        // A sole voter's quorum is its disk, whose stall is rounded up to ticks.
+        if quorum.is_met(|voter| voter == self.leader)
+            && let Some(since_ns) = model.progress().outstanding_since_ns()
+            && since_ns + tick_ns < next_sample_ns
+        {
+            return Some(since_ns..next_sample_ns + tick_ns);
+        }
+        let following = Role::Following {
+            leader: self.leader,
+            epoch: self.epoch,
+        };
+        // A silence of a whole leader timeout has a sample in its second half.
+        let recent_ns = now_ns.saturating_sub(timeout_ns / 2);
+        let has_quorum = quorum.is_met(|voter| {
+            voter == self.leader
+                || model.server(voter).role() == Some(following)
+                    && process.links.has_heard(voter, recent_ns)
+        });
+        // A leader that is shutting down drops the requests of clients.
+        (!has_quorum || process.is_stopping)
+            .then(|| now_ns.saturating_sub(timeout_ns)..next_sample_ns)
+    }
+
+    /// True if the leader should have decided to expire the session or, if it has, committed that.
+    fn has_missed(
+        &self,
+        session: &Session,
+        is_decided: bool,
+        tenure: &Tenure,
+        health: &HealthModel,
+    ) -> bool {
+        let start_ns = session.active_ns.max(self.since_ns);
+        let overlap = |outage: &Range<u64>| outage.end.saturating_sub(outage.start.max(start_ns));
+        let mut suspended_ns: u64 = tenure.pauses.iter().map(overlap).sum();
+        if suspended_ns > 0 {
+            suspended_ns += RECONNECT_TICKS * health.bounds.tick_ms * NS_PER_MS;
+        }
+        suspended_ns += self.outages_ns.iter().map(overlap).sum::<u64>();
+        let mut deadline_ns = start_ns + session.timeout_ns_max + suspended_ns;
+        if is_decided {
+            let Some(available_ns) = health.availability.leader_since else {
+                return false;
+            };
+            let can_commit_ns = available_ns.max(health.stability.transfer_deadline_ns);
+            deadline_ns = deadline_ns.max(can_commit_ns) + health.bounds.request_ns;
+        }
+        deadline_ns + decision_ns(health) < self.handled_ns
+    }
 }
 
 #[cfg(test)]
@@ -191,15 +268,29 @@ mod tests {
         reported_by(3).assert_holds(Invariant::TimelyExpiry);
     }
 
+    /// Repeats a fault, with three seconds in between in which the leader hears server 2.
+    fn repeat(script: &mut Script, rounds: u64, fault: fn(&mut Script)) {
+        for _ in 0..rounds {
+            script.machine(2).works = false;
+            fault(script);
+            script.machine(2).works = true;
+            for _ in 0..15 {
+                script.hear(1, 2);
+                script.advance_ms(200);
+                script.tick();
+            }
+        }
+    }
+
     #[test]
-    fn the_loss_of_the_quorum_suspends_a_timeout_but_does_not_restart_it() {
-        let mut script = abandoned();
-        script.machine(2).works = false;
-        script.run_s(8);
-        script.machine(2).works = true;
-        script.run_s(5);
-        script.assert_holds(Invariant::TimelyExpiry);
-        script.run_s(10);
-        script.assert_violates(Invariant::TimelyExpiry);
+    fn pauses_and_losses_of_the_quorum_suspend_a_timeout_but_do_not_restart_it() {
+        let faults: [fn(&mut Script); 2] = [|script| script.wait_s(8), |script| script.run_s(8)];
+        for fault in faults {
+            let mut script = abandoned();
+            repeat(&mut script, 10, fault);
+            script.assert_holds(Invariant::TimelyExpiry);
+            repeat(&mut script, 20, fault);
+            script.assert_violates(Invariant::TimelyExpiry);
+        }
     }
 }
