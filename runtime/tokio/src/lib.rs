@@ -4,6 +4,8 @@
 //! Timers have tokio's resolution of one millisecond and never fire early. `disk` implements a
 //! server's data directory.
 
+#[cfg(target_os = "linux")]
+mod backoff;
 mod certificate;
 pub mod disk;
 mod listening_socket;
@@ -84,6 +86,7 @@ pub struct TokioRuntime {
     encrypted: Arc<Encrypted>,
     accepts_lost_log: bool,
     prefers_ipv4: bool,
+    link_silence_max: Duration,
 }
 
 impl TokioRuntime {
@@ -97,6 +100,7 @@ impl TokioRuntime {
             encrypted: Arc::default(),
             accepts_lost_log: false,
             prefers_ipv4: false,
+            link_silence_max: Duration::ZERO,
         }
     }
 
@@ -115,6 +119,19 @@ impl TokioRuntime {
     /// Makes listeners on a wildcard address accept only IPv4.
     pub fn prefer_ipv4(&mut self) {
         self.prefers_ipv4 = true;
+    }
+
+    /// Sets for how long the server waits for an unresponsive peer, so that TCP does not time out first.
+    pub fn set_link_silence_max(&mut self, silence: Duration) {
+        self.link_silence_max = silence;
+    }
+
+    /// Sets the options of a connection between servers.
+    fn configure_link(&self, stream: &TcpStream) -> io::Result<()> {
+        limit_unsent(stream, LINK_UNSENT_BYTES);
+        #[cfg(target_os = "linux")]
+        backoff::cap(stream, self.link_silence_max)?;
+        Ok(())
     }
 
     /// Returns the tokio runtime on which handshakes with these TLS settings run.
@@ -211,7 +228,7 @@ impl Runtime for TokioRuntime {
         Ok(TokioListener {
             sockets,
             first: 0,
-            unsent_bytes: CLIENT_UNSENT_BYTES,
+            accepts_links: false,
             runtime: self.clone(),
         })
     }
@@ -233,7 +250,7 @@ impl Runtime for TokioRuntime {
 
     async fn connect_link(&self, addr: SocketAddr) -> io::Result<(TokioRead, TokioWrite)> {
         let stream = TcpStream::connect(addr).await?;
-        limit_unsent(&stream, LINK_UNSENT_BYTES);
+        self.configure_link(&stream)?;
         self.establish(stream, addr).await
     }
 
@@ -373,8 +390,8 @@ pub struct TokioListener {
     sockets: Vec<(ListeningSocket, Encryption)>,
     /// The index of the socket to poll first.
     first: usize,
-    /// See [`limit_unsent`].
-    unsent_bytes: u32,
+    /// Whether other servers connect, rather than clients.
+    accepts_links: bool,
     runtime: TokioRuntime,
 }
 
@@ -402,7 +419,11 @@ impl Listener for TokioListener {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
         let (stream, addr) = accepted?;
         stream.set_nodelay(true)?;
-        limit_unsent(&stream, self.unsent_bytes);
+        if self.accepts_links {
+            self.runtime.configure_link(&stream)?;
+        } else {
+            limit_unsent(&stream, CLIENT_UNSENT_BYTES);
+        }
         let encryption = &self.sockets[at].1;
         let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {
@@ -421,7 +442,7 @@ impl Listener for TokioListener {
     }
 
     fn configure_for_links(&mut self) {
-        self.unsent_bytes = LINK_UNSENT_BYTES;
+        self.accepts_links = true;
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -468,8 +489,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn both_ends_of_a_link_buffer_little_unsent_data() {
-        let runtime = TokioRuntime::new();
+    async fn both_ends_of_a_link_buffer_little_unsent_data_and_cap_their_backoff() {
+        let hour = Duration::from_secs(3600);
+        let can_cap = std::path::Path::new("/proc/sys/net/ipv4/tcp_rto_max_ms").exists();
+        let mut runtime = TokioRuntime::new();
+        runtime.set_link_silence_max(hour);
         let mut listener = runtime.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         listener.configure_for_links();
         let addr = listener.local_addr().unwrap();
@@ -482,6 +506,8 @@ mod tests {
             let stream: &TcpStream = half.as_ref();
             let bytes = socket2::SockRef::from(stream).tcp_notsent_lowat();
             assert_eq!(bytes.unwrap(), LINK_UNSENT_BYTES);
+            let timeout = socket2::SockRef::from(stream).tcp_user_timeout();
+            assert_eq!(timeout.unwrap(), can_cap.then_some(2 * hour));
         }
     }
 }

@@ -541,6 +541,9 @@ async fn run(
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
     settings.zab.origin = takeover::origin::reported(cfg)?;
+    let silence_ticks = settings.zab.init_limit.max(settings.zab.sync_limit);
+    let silence_ms = silence_ticks.saturating_mul(settings.zab.tick_ms);
+    runtime.set_link_silence_max(Duration::from_millis(silence_ms));
     let server = Server::new(settings);
     let mut config = host_config(cfg);
     config.files_max = usize::try_from(files).unwrap_or(usize::MAX);

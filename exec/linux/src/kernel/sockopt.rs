@@ -14,6 +14,8 @@ use nix::errno::Errno;
 use std::mem::offset_of;
 use std::net::Ipv4Addr;
 
+/// An option of Linux 6.15.
+const TCP_RTO_MAX_MS: i32 = 44;
 const SIOCATMARK: u64 = 0x8905;
 /// The size of the name of a congestion control algorithm.
 const ALGORITHM_BYTES: usize = 16;
@@ -160,6 +162,10 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         if level == IPPROTO_TCP && socket.kind != SOCK_STREAM {
+            return fail(Errno::ENOPROTOOPT);
+        }
+        // The simulated version of Linux predates this option, so its absence is no limit to report.
+        if (level, name) == (IPPROTO_TCP, TCP_RTO_MAX_MS) {
             return fail(Errno::ENOPROTOOPT);
         }
         if let (SOL_SOCKET, SO_MARK | SO_RCVBUFFORCE | SO_SNDBUFFORCE) = (level, name) {
