@@ -13,7 +13,7 @@ pub(super) fn generate(scenario: &Scenario, rng: &mut RandomStream) -> Vec<Plann
     let members = scenario.cluster.members();
     let targets = match rng.weighted(&[2, 1, 1]) {
         0 => vec![Target::Leader],
-        1 => vec![Target::Follower(1)],
+        1 if scenario.cluster.voters > 1 => vec![Target::Follower(1)],
         _ => (1..=members).map(Target::Server).collect(),
     };
     let direction = Direction::Both;
