@@ -483,7 +483,7 @@ mod tests {
             reached_limit: false,
         };
         let text = to_file(&shrunk, "seed 3");
-        assert!(text.starts_with("# Shrunk from seed 3, in 9 runs.\n# Fails as P5: first\n"));
+        assert!(text.starts_with("# Shrunk from seed 3, in 9 runs.\n# Simulator at commit unknown.\n# Fails as P5: first\n"));
         assert!(text.contains("\n# - second\n# line\n"), "{text}");
         assert_eq!(Scenario::from_toml(&TestSystem, &text), Ok(shrunk.scenario));
     }

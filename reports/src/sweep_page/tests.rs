@@ -201,7 +201,7 @@ fn all_texts_are_escaped() {
     }];
     let page = index([run]);
     assert!(!page.contains("<script"), "{page}");
-    assert_eq!(page.matches(&html::escape(HOSTILE)).count(), 17);
+    assert_eq!(page.matches(&html::escape(HOSTILE)).count(), 19);
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn inputs_are_protected_and_a_pass_after_an_edit_proves_no_fix() {
         &dir,
         "shrink run --runs 1 --out small.toml",
         0,
-        "amplify runs/shrunk-run",
+        "amplify run ",
     );
     fs::write(dir.join("Cargo.toml"), "[workspace]").unwrap();
     for command in ["amplify", "shrink"] {
