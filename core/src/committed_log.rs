@@ -152,6 +152,10 @@ pub enum Update {
     Message {
         from: ServerId,
         message: Bytes,
+        /// The commit index, if this server leads and forms a quorum with the sender. No later leader
+        /// then existed when the message was *sent*. That proves nothing about any other time, so it
+        /// confirms no request that arrived earlier from elsewhere.
+        confirmed: Option<Zxid>,
     },
     /// The response to the oldest pending [`Command::Confirm`]: a quorum still followed this leader
     /// after that command. `committed` is the commit index at the time of the command.

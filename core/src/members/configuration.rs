@@ -217,6 +217,14 @@ impl Configuration {
         self.reached(agrees)
     }
 
+    /// True if these two replicas are a quorum. Unlike [`Self::is_quorum`], this does not allocate.
+    pub fn is_quorum_of_two(&self, pair: [ReplicaId; 2]) -> bool {
+        self.sides().all(|members| {
+            let votes = voters(members).filter(|voter| pair.contains(voter)).count();
+            2 * votes > voters(members).count()
+        })
+    }
+
     /// The greatest value `v` such that `value_of` is at least `v` for a quorum. For example, given
     /// each voter's last acknowledged zxid, this is the commit index.
     pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {

@@ -64,7 +64,11 @@ impl Leader {
 
     fn receive_from(&mut self, from: ServerId, request: &ForwardedRequest) {
         let message = request.encode();
-        self.update(Update::Message { from, message });
+        self.update(Update::Message {
+            from,
+            message,
+            confirmed: None,
+        });
     }
 
     fn commit_all(&mut self) {

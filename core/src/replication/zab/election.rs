@@ -200,6 +200,19 @@ pub(super) fn is_superseded(local: &LocalState, epoch: Epoch) -> bool {
         .any(|peer| peer.state.established_epoch() > Some(epoch))
 }
 
+/// True if another voter still follows `leader`, but suspects it. A voter without a leader is no such
+/// evidence, because a fault of its own links can keep it so forever.
+pub(super) fn is_suspected_by_voter(local: &LocalState, leader: ReplicaId) -> bool {
+    let suspecting = PeerState::Suspecting {
+        leader: leader.server,
+    };
+    local.configuration().is_some_and(|last| {
+        local
+            .peers()
+            .any(|peer| peer.state == suspecting && last.is_voter(peer.replica))
+    })
+}
+
 /// True if a quorum without `leader` suspects it or has no leader, and so could elect another.
 /// This server counts if `suspects` is true. In the Raft thesis: the pre-vote of section 9.6.
 pub(super) fn is_suspected_by_quorum(

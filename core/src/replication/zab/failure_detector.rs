@@ -20,12 +20,16 @@ const TOLERANCE: u64 = 3;
 const MEMORY_TICKS_MIN: u64 = 10;
 
 /// The detector's verdict on the current silence.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Contact {
     /// The silence is shorter than the [leader timeout](ZabConfig::leader_timeout_ms).
+    #[default]
     Live,
     /// The silence is longer, but a slow network or a pause of this server may explain it.
     Late,
+    /// The silence is late even without the pauses of this server. The timeout may have been raised by
+    /// a fault of this server's own link, so it does not outweigh another voter's suspicion.
+    Doubted,
     /// The silence has reached the adapted timeout.
     Suspected,
 }
@@ -47,6 +51,14 @@ struct EndedSilence {
     forget_at: Mono,
 }
 
+/// The last leader that this server has left during a silence.
+#[derive(Clone, Copy, Debug)]
+struct AbandonedLeader {
+    process: ProcessId,
+    silent_since: Mono,
+    is_deposed: bool,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct FailureDetector {
     timeout_ns_min: u64,
@@ -58,8 +70,10 @@ pub(super) struct FailureDetector {
     contact: Contact,
     /// The recent silences that raise the timeout. Each is older and longer than the next.
     ended: VecDeque<EndedSilence>,
-    /// The last leader that this server has left during a silence, and when that silence began.
-    abandoned: Option<(ProcessId, Mono)>,
+    abandoned: Option<AbandonedLeader>,
+    /// Until this time, the detector remembers that a deposed leader was only slow. That
+    /// leader has learned nothing from its own silence, so as a follower it suspects too early.
+    misjudged_until: Mono,
 }
 
 impl FailureDetector {
@@ -73,6 +87,7 @@ impl FailureDetector {
             contact: Contact::Live,
             ended: VecDeque::new(),
             abandoned: None,
+            misjudged_until: Mono(0),
         }
     }
 
@@ -101,9 +116,11 @@ impl FailureDetector {
         let silence = self.silence.as_ref()?;
         let polled_ns = silence.polled_at.0;
         let pause_at = Mono(polled_ns + self.poll_ns_max());
+        let reaches_at = |length_ns: u64| Mono(polled_ns + length_ns - silence.length_ns);
         Some(match self.contact {
             Contact::Live => pause_at.min(self.late_at(silence)),
-            Contact::Late => pause_at.min(Mono(polled_ns + silence.timeout_ns - silence.length_ns)),
+            Contact::Late => pause_at.min(reaches_at(self.doubt_ns(silence))),
+            Contact::Doubted => pause_at.min(reaches_at(silence.timeout_ns)),
             Contact::Suspected => pause_at,
         })
     }
@@ -135,6 +152,8 @@ impl FailureDetector {
         };
         self.contact = if silence.timeout_ns <= silence.length_ns {
             Contact::Suspected
+        } else if self.doubt_ns(&silence) <= silence.length_ns {
+            Contact::Doubted
         } else if self.late_at(&silence) <= now {
             Contact::Late
         } else {
@@ -150,11 +169,15 @@ impl FailureDetector {
         self.contact = Contact::Live;
     }
 
-    /// Like [`FailureDetector::stop`], for a learner that leaves `leader`.
-    pub fn abandon(&mut self, leader: ProcessId, now: Mono) {
+    /// Like [`FailureDetector::stop`], for a learner that leaves `leader`. `is_deposed` is true if the
+    /// other voters leave it too.
+    pub fn abandon(&mut self, leader: ProcessId, is_deposed: bool, now: Mono) {
         if let Some(silence) = self.silence.filter(|_| self.contact != Contact::Live) {
-            let began_at = Mono(now.0 - self.length_ns(&silence, now));
-            self.abandoned = Some((leader, began_at));
+            self.abandoned = Some(AbandonedLeader {
+                process: leader,
+                silent_since: Mono(now.0 - self.length_ns(&silence, now)),
+                is_deposed,
+            });
         }
         self.stop();
     }
@@ -162,8 +185,12 @@ impl FailureDetector {
     /// Records that a status has arrived. If its sender is the abandoned leader, that leader was
     /// only slow. Without this rule, silences that cause elections would never raise the timeout.
     pub fn record_status(&mut self, sender: ProcessId, now: Mono) {
-        if let Some((_, began_at)) = self.abandoned.take_if(|(leader, _)| *leader == sender) {
-            self.record_ended(now.0 - began_at.0, now);
+        if let Some(leader) = self.abandoned.take_if(|leader| leader.process == sender) {
+            let length_ns = now.0 - leader.silent_since.0;
+            self.record_ended(length_ns, now);
+            if leader.is_deposed && length_ns < self.timeout_ns_max {
+                self.misjudged_until = now.plus_ms(self.memory_ms);
+            }
         }
     }
 
@@ -185,6 +212,15 @@ impl FailureDetector {
             polled_at: now,
             length_ns,
             timeout_ns: self.timeout_ms(now) * NS_PER_MS,
+        }
+    }
+
+    /// The length at which a silence is [doubted](Contact::Doubted), unless it is suspected by then.
+    fn doubt_ns(&self, silence: &Silence) -> u64 {
+        if silence.heard_at < self.misjudged_until {
+            silence.timeout_ns
+        } else {
+            self.timeout_ns_min
         }
     }
 
@@ -274,9 +310,9 @@ mod tests {
         watch.hear_after(&[2_000]);
         assert_eq!(watch.wait(999), Contact::Live);
         assert_eq!(watch.detector.overdue_ns(watch.now), None);
-        assert_eq!(watch.wait(1), Contact::Late);
+        assert_eq!(watch.wait(1), Contact::Doubted);
         assert_eq!(watch.detector.overdue_ns(watch.now), Some(800 * NS_PER_MS));
-        assert_eq!(watch.wait(4_999), Contact::Late);
+        assert_eq!(watch.wait(4_999), Contact::Doubted);
         assert_eq!(watch.wait(1), Contact::Suspected);
     }
 
@@ -311,7 +347,7 @@ mod tests {
         let timeout_ms = |silent_ms, sender| {
             let mut watch = Watch::new();
             watch.wait(silent_ms);
-            watch.detector.abandon(leader, watch.now);
+            watch.detector.abandon(leader, true, watch.now);
             watch.wait(1_000);
             watch.detector.record_status(sender, watch.now);
             watch.detector.timeout_ms(watch.now)

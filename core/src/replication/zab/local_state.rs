@@ -236,6 +236,16 @@ impl LocalState {
                 .all(|it| it.is_sole_voter(self.replica))
     }
 
+    /// True if `other` is a voter, and forms a quorum with this replica in the delivered configuration
+    /// and in all later ones.
+    pub(super) fn forms_quorum_with(&self, other: ReplicaId) -> bool {
+        self.delivered.configuration.is_some()
+            && self.configurations().all(|configuration| {
+                configuration.is_voter(other)
+                    && configuration.is_quorum_of_two([self.replica, other])
+            })
+    }
+
     /// True if this replica counts in the last configuration.
     pub(super) fn is_voter(&self) -> bool {
         (self.configuration()).is_some_and(|last| last.is_voter(self.replica))

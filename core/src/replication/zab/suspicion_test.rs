@@ -57,7 +57,7 @@ fn an_outage_of_all_links_causes_no_election_although_the_leaders_recover_last()
     cluster.wait(3_000);
     cluster.partitions.clear();
     partition(&mut cluster, &[1, 2], &[3]);
-    cluster.wait(900);
+    cluster.wait(3_500);
     cluster.partitions.clear();
     cluster.wait(5_000);
     assert_eq!(link(&cluster, 1, 3), before);
@@ -68,6 +68,54 @@ fn an_isolated_leader_is_replaced_after_a_leader_timeout() {
     let mut cluster = start(5);
     partition(&mut cluster, &[1, 2, 3, 4], &[5]);
     await_failover(&mut cluster, 1_000);
+}
+
+/// Raises the timeouts of these followers to about 6 s.
+fn make_patient(cluster: &mut TestCluster, followers: &[u16], leader: u16) {
+    partition(cluster, followers, &[leader]);
+    cluster.wait(2_000);
+    cluster.partitions.clear();
+    cluster.wait(3_000);
+}
+
+#[test]
+fn a_patient_minority_delays_no_failover() {
+    for voters in [3, 5] {
+        let mut cluster = start(voters);
+        let leader = u16::from(voters);
+        let followers = Vec::from_iter(1..leader);
+        make_patient(&mut cluster, &followers[..followers.len() / 2], leader);
+        partition(&mut cluster, &followers, &[leader]);
+        await_failover(&mut cluster, 1_000);
+    }
+}
+
+#[test]
+fn a_patient_follower_joins_neither_a_delayed_suspicion_nor_a_voter_without_a_leader() {
+    let mut cluster = start(3);
+    make_patient(&mut cluster, &[1], 3);
+    partition(&mut cluster, &[1, 2], &[2, 3]);
+    cluster.wait(3_000);
+    cluster.partitions.clear();
+    partition(&mut cluster, &[1, 2], &[3]);
+    cluster.wait(2_500);
+    cluster.partitions.clear();
+    partition(&mut cluster, &[2], &[3]);
+    cluster.wait(11_000);
+    partition(&mut cluster, &[1], &[3]);
+    cluster.wait(4_000);
+    assert_eq!(epochs(&cluster), 1);
+}
+
+#[test]
+fn a_patient_follower_joins_no_suspicion_after_which_it_has_heard_the_leader() {
+    let mut cluster = start(3);
+    make_patient(&mut cluster, &[1], 3);
+    partition(&mut cluster, &[2], &[3]);
+    cluster.wait(2_000);
+    partition(&mut cluster, &[1], &[3]);
+    cluster.wait(4_000);
+    assert_eq!(epochs(&cluster), 1);
 }
 
 #[test]

@@ -18,6 +18,7 @@ use crate::base::invariant::{Inconsistency, require};
 use crate::base::{ConnId, Mono, Outbox, Output};
 use crate::service::lease::SessionLease;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The kinds of frames, ordered by how strictly the gate treats them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,18 +31,29 @@ pub(super) enum FrameKind {
 pub(super) struct Gate {
     /// The time of the current step.
     pub now: Mono,
-    /// The time of the last activity report that a leader has confirmed.
-    pub confirmed_at: Mono,
+    /// The server has had two round trips to read the pings that had arrived by this time.
+    read_until: Mono,
+    /// The first of the next two round trips, from an activity report to its confirmation.
+    round_trip: Range<Mono>,
     /// The connections whose output is gated, each with the strictest kind among its frames.
     pub gated: BTreeMap<ConnId, FrameKind>,
 }
 
 impl Gate {
+    /// Records that a leader has confirmed the activity report that was sent at `at`. One such reply
+    /// can arrive before a server that resumes has read its clients' sockets.
+    pub fn record_confirmation(&mut self, at: Mono) {
+        if self.round_trip.end <= at {
+            self.read_until = self.round_trip.start;
+            self.round_trip = at..self.now;
+        }
+    }
+
     fn admits(&self, lease: &SessionLease, kind: FrameKind) -> bool {
         let until = lease.sendable_until();
-        // Only a confirmed report proves silence. A server that resumes after a pause applies
+        // Only confirmed reports prove silence. A server that resumes after a pause applies
         // transactions before it has read the pings that arrived in the meantime.
-        let is_silent = !lease.has_unconfirmed_activity() && self.confirmed_at > until;
+        let is_silent = !lease.has_unconfirmed_activity() && self.read_until > until;
         self.now <= until || kind == FrameKind::Notification && is_silent
     }
 
@@ -89,6 +101,9 @@ impl ClientConnections {
             let session = self.conns[&conn].session();
             if session.is_some_and(|session| self.gate.admits(&session.lease, kind)) {
                 self.open_gate(conn, outbox);
+            } else if kind == FrameKind::Notification {
+                // The next report may prove that the client is silent.
+                self.heartbeats.expedite();
             }
         }
     }
