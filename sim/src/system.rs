@@ -165,7 +165,7 @@ impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["peer_links"];
+    const ADDED_KEYS: &[&str] = &["peer_links", "capped_backoff"];
 
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)

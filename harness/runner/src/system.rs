@@ -27,7 +27,7 @@ pub trait System: Sync + Sized {
     type Inspection: clap::Args + Default + PartialEq;
 
     /// The top-level keys that earlier versions did not save. [`System::sample`] must give them the
-    /// values with which those versions ran.
+    /// values with which those versions ran, if such values still exist.
     const ADDED_KEYS: &[&str] = &[];
 
     /// Generates a scenario from a seed, without the fault plan.

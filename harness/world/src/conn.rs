@@ -8,6 +8,7 @@
 //! connection in the same slot. Only the current process of a host can use its connections. A
 //! connection is freed when both sides have ended.
 
+use super::backoff::Backoff;
 use super::dial::{Backlog, Dial};
 use super::host_id::HostId;
 use super::pipe::{Pipe, ReadResult};
@@ -282,9 +283,12 @@ impl Net {
             WriteEffect::Delivered => conn.send(env, routes, &config, me.side, &data[..count]),
             WriteEffect::Reset => {
                 pipe.discard(count);
-                conn.schedule_reset(env, routes, me.side, 0);
+                conn.schedule_reset(env, routes, me.side);
             }
-            WriteEffect::Lost => pipe.discard(count),
+            WriteEffect::Lost => {
+                pipe.discard(count);
+                pipe.retransmission.record_loss(now_ns);
+            }
         }
         Poll::Ready(Ok(count))
     }
@@ -317,7 +321,7 @@ impl Net {
             let numbers = [conn.serial, me.side as u64, 0];
             (env.trace).numbers(env.now_ns, host.0, TraceKind::Close, numbers);
             if conn.pipes[1 - me.side].holds_bytes() {
-                conn.schedule_reset(env, routes, 1 - me.side, 0);
+                conn.schedule_reset(env, routes, 1 - me.side);
             }
             self.free_if_done(me.slot);
         }
@@ -365,14 +369,27 @@ fn accepted(pipe: &Pipe, config: &NetConfig, len: usize) -> usize {
 }
 
 impl Conn {
-    pub(super) fn new(serial: u64, dial: &Dial, pid_there: u64, window: usize) -> Conn {
+    pub(super) fn new(
+        serial: u64,
+        dial: &Dial,
+        pid_there: u64,
+        config: &NetConfig,
+        round_trip_ns: u64,
+    ) -> Conn {
+        let open_pipe = |key: Key| {
+            let mut backoff = Backoff::new(round_trip_ns, key.and(purpose::RETRANSMIT));
+            if config.capped_port == Some(dial.port) {
+                backoff = backoff.capped();
+            }
+            Pipe::new(key, config.window_bytes as usize, backoff)
+        };
         Conn {
             serial,
             sides: [
                 Side::new(dial.from, dial.pid),
                 Side::new(dial.to, pid_there),
             ],
-            pipes: [3, 4].map(|way| Pipe::new(dial.key.and(way), window)),
+            pipes: [3, 4].map(|way| open_pipe(dial.key.and(way))),
             port: dial.port,
             is_silent: false,
         }
@@ -432,6 +449,9 @@ impl Conn {
         } else {
             pipe.push(data, env.now_ns, latency_ns)
         };
+        if pipe.is_held() && routes.is_partitioned(here, there) {
+            pipe.retransmission.record_loss(env.now_ns);
+        }
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
         let numbers = [self.serial, data.len() as u64, due_ns];
         (env.trace).numbers(env.now_ns, here.0, TraceKind::Send, numbers);
@@ -444,18 +464,15 @@ impl Conn {
         let key = pipe.key.and(purpose::FIN);
         let latency_ns = routes.latency(here, there, key);
         let due_ns = pipe.shut(env.now_ns, latency_ns);
+        if pipe.is_held() && routes.is_partitioned(here, there) {
+            pipe.retransmission.record_loss(env.now_ns);
+        }
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
     }
 
-    /// Schedules a reset for `side` after a round trip plus `extra_ns`. The reset never overtakes
-    /// data in flight to that side, and is deferred while either route is blocked.
-    pub(super) fn schedule_reset(
-        &mut self,
-        env: &mut Env<'_>,
-        routes: &Routes,
-        side: usize,
-        extra_ns: u64,
-    ) {
+    /// Schedules a reset for `side` a round trip after its next transmission. The reset never
+    /// overtakes data in flight to that side, and is deferred while either route is blocked.
+    pub(super) fn schedule_reset(&mut self, env: &mut Env<'_>, routes: &Routes, side: usize) {
         let here = self.sides[side].host;
         let there = self.sides[1 - side].host;
         let key = (self.pipes[side].key)
@@ -465,6 +482,9 @@ impl Conn {
         let back = routes.latency(there, here, key.and(1));
         let (Some(out_ns), Some(back_ns)) = (out, back) else {
             self.sides[side].reset_pending = true;
+            if routes.is_partitioned(here, there) || routes.is_partitioned(there, here) {
+                self.pipes[side].retransmission.record_loss(env.now_ns);
+            }
             return;
         };
         self.sides[side].reset_pending = false;
@@ -472,7 +492,8 @@ impl Conn {
             NEVER => 0,
             _ => self.pipes[1 - side].last_due_ns(),
         };
-        let at_ns = (env.now_ns + out_ns + back_ns + extra_ns).max(last_due_ns);
+        let wait_ns = self.pipes[side].retransmission.resume(env.now_ns);
+        let at_ns = (env.now_ns + wait_ns + out_ns + back_ns).max(last_due_ns);
         self.breaks_at(env, side, at_ns);
     }
 

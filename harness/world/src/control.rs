@@ -10,6 +10,7 @@ use super::disk::control::DiskControl;
 use super::host_id::HostId;
 use super::hosts::World;
 use super::latency::LatencyModel;
+use super::net_faults::PendingRetransmission;
 use gamekeeper_reports::rundir::TraceKind;
 
 impl World {
@@ -27,8 +28,8 @@ impl World {
         self.net(|net, _| net.routes.get_mut(from, to).bytes_per_s = bytes_per_s.try_into().ok());
     }
 
-    /// Partitions a route without notifying either host. Data in flight is held, and retransmitted
-    /// some time after the last partition has healed.
+    /// Partitions a route without notifying either host. Data in flight is held until the sender's
+    /// first [retransmission](crate::Backoff) after the last partition has healed.
     pub fn partition(&self, from: HostId, to: HostId) {
         assert!(from != to, "{from:?} cannot be partitioned from itself");
         self.net(|net, env| net.partition(env, from, to));
@@ -62,6 +63,11 @@ impl World {
         for &other in with.iter().filter(|other| **other != host) {
             self.heal_both(host, other);
         }
+    }
+
+    /// The retransmissions for which a process still waits, although their partitions have healed.
+    pub fn pending_retransmissions(&self) -> Vec<PendingRetransmission> {
+        self.net(|net, env| net.pending_retransmissions(env.now_ns))
     }
 
     /// Holds all traffic on a route.

@@ -190,8 +190,8 @@ impl Net {
 
     fn connect(&mut self, dial: &Dial, pid_there: u64) -> ConnRef {
         let serial = self.serial();
-        let window = self.config.window_bytes as usize;
-        let conn = Conn::new(serial, dial, pid_there, window);
+        let round_trip_ns = self.routes.round_trip_ns(dial.from, dial.to);
+        let conn = Conn::new(serial, dial, pid_there, &self.config, round_trip_ns);
         let slot = self.insert(conn);
         ConnRef {
             slot,

@@ -30,6 +30,7 @@
 //! assert!(ns.unwrap() >= 20_000_000);
 //! ```
 
+mod backoff;
 mod clock;
 mod conn;
 mod control;
@@ -60,6 +61,7 @@ compile_error!(
      `cargo install --git` does not read that file, and RUSTFLAGS overrides it"
 );
 
+pub use backoff::{Backoff, RTO_NS_MIN};
 pub use clock::EPOCH_WALL_MS;
 pub use disk::control::{CorruptionPattern, DiskControl, DiskImage};
 pub use disk::handle::SimDisk;
@@ -67,6 +69,7 @@ pub use disk::{DiskConfig, DiskFault};
 pub use host_id::HostId;
 pub use hosts::World;
 pub use latency::LatencyModel;
+pub use net_faults::PendingRetransmission;
 pub use packets::RouteView;
 pub use panics::Panic;
 pub use route::NetConfig;

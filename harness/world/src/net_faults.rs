@@ -22,19 +22,27 @@ pub(super) enum Termination {
     PowerLoss,
 }
 
+/// A connection that is still silent after a partition, because its sender has backed off.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingRetransmission {
+    pub from: HostId,
+    pub to: HostId,
+    /// When the route's last partition began, in true time.
+    pub partitioned_ns: u64,
+    /// When the sender retransmits, in true time.
+    pub due_ns: u64,
+}
+
 impl Net {
     /// Partitions a route and holds the data in flight.
     pub(super) fn partition(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let now_ns = env.now_ns;
         let route = self.routes.get_mut(from, to);
-        let was_blocked = route.is_blocked();
         if route.partitions == 0 {
             route.partitioned_since_ns = now_ns;
         }
         route.partitions += 1;
-        if !was_blocked {
-            self.hold(now_ns, from, to);
-        }
+        self.hold(now_ns, from, to);
         self.trace(env, from, to, format_args!("cut"));
     }
 
@@ -45,20 +53,15 @@ impl Net {
             return;
         }
         route.partitions -= 1;
-        let partitioned_ns = env.now_ns - route.partitioned_since_ns;
         self.trace(env, from, to, format_args!("heal"));
-        let retransmit_ns = self.config.retransmit_ns_max.min(partitioned_ns);
-        self.release(env, from, to, retransmit_ns);
+        self.release(env, from, to);
     }
 
     /// Holds all traffic on a route.
     pub(super) fn clog(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let route = self.routes.get_mut(from, to);
-        let was_blocked = route.is_blocked();
         route.clogs += 1;
-        if !was_blocked {
-            self.hold(env.now_ns, from, to);
-        }
+        self.hold(env.now_ns, from, to);
         self.trace(env, from, to, format_args!("clog"));
     }
 
@@ -70,7 +73,7 @@ impl Net {
         }
         route.clogs -= 1;
         self.trace(env, from, to, format_args!("unclog"));
-        self.release(env, from, to, 0);
+        self.release(env, from, to);
     }
 
     /// Ends every partition, clog, delay, corruption and connection refusal.
@@ -93,12 +96,16 @@ impl Net {
     fn hold(&mut self, now_ns: u64, from: HostId, to: HostId) {
         for conn in self.conns.iter_mut().flatten() {
             if let Some(side) = conn.side_towards(from, to) {
-                conn.pipes[side].hold(now_ns);
+                let pipe = &mut conn.pipes[side];
+                pipe.hold(now_ns);
+                if pipe.is_held() && self.routes.is_partitioned(from, to) {
+                    pipe.retransmission.record_loss(now_ns);
+                }
             }
         }
     }
 
-    fn release(&mut self, env: &mut Env<'_>, from: HostId, to: HostId, retransmit_ns: u64) {
+    fn release(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         if self.routes.is_blocked(from, to) {
             return;
         }
@@ -110,19 +117,40 @@ impl Net {
                 continue;
             };
             let key = conn.pipes[side].key.and(now_ns);
-            let wait_ns = key.and(purpose::RETRANSMIT).upto(retransmit_ns);
             conn.pipes[side].release(timers, now_ns, |nth| {
-                wait_ns + routes.latency_when_free(from, to, key.and(nth))
+                routes.latency_when_free(from, to, key.and(nth))
             });
             // The route also carries acknowledgements of data in the other direction.
             let ack_ns = routes.ack_latency(from, to);
             conn.pipes[1 - side].acknowledge(timers, now_ns, 0, ack_ns);
             for owed in 0..2 {
                 if conn.sides[owed].reset_pending {
-                    conn.schedule_reset(env, routes, owed, wait_ns);
+                    conn.schedule_reset(env, routes, owed);
                 }
             }
         }
+    }
+
+    pub(super) fn pending_retransmissions(&self, now_ns: u64) -> Vec<PendingRetransmission> {
+        let mut pending = Vec::new();
+        for conn in self.conns.iter().flatten() {
+            for (side, pipe) in conn.pipes.iter().enumerate() {
+                let receiver = &conn.sides[1 - side];
+                if let Some(due_ns) = pipe.pending_retransmission_ns(now_ns)
+                    && receiver.state == SideState::Open
+                {
+                    let from = conn.sides[side].host;
+                    let to = receiver.host;
+                    pending.push(PendingRetransmission {
+                        from,
+                        to,
+                        partitioned_ns: self.routes.get(from, to).partitioned_since_ns,
+                        due_ns,
+                    });
+                }
+            }
+        }
+        pending
     }
 
     /// Changes the sum of the delays on a route.
@@ -242,7 +270,6 @@ impl Net {
     /// record of its old connections, so a peer that awaits an acknowledgement receives a reset
     /// when it retransmits.
     pub(super) fn host_started(&mut self, env: &mut Env<'_>, host: HostId) -> u64 {
-        let retransmit_ns = self.config.retransmit_ns_max;
         let machine = self.machine_mut(host);
         let was_powered = machine.powered;
         machine.powered = true;
@@ -260,9 +287,7 @@ impl Net {
                     && conn.sides[side].state == SideState::Open
                     && conn.pipes[side].awaits_ack()
                 {
-                    let key = conn.pipes[side].key.and(env.now_ns);
-                    let wait_ns = key.and(purpose::RETRANSMIT).upto(retransmit_ns);
-                    conn.schedule_reset(env, &self.routes, side, wait_ns);
+                    conn.schedule_reset(env, &self.routes, side);
                 }
             }
         }
@@ -301,7 +326,7 @@ impl Conn {
                 self.shut(env, routes, side);
                 self.sides[side].state = SideState::Dead;
                 if self.pipes[1 - side].holds_bytes() {
-                    self.schedule_reset(env, routes, 1 - side, 0);
+                    self.schedule_reset(env, routes, 1 - side);
                 }
             }
             Termination::ResetOnWrite => self.sides[side].state = SideState::Dead,

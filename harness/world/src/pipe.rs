@@ -7,6 +7,7 @@
 //! A pipe with a bandwidth delivers its data in segments, each no sooner after the previous one than
 //! its transmission takes.
 
+use super::backoff::{Backoff, RetransmissionTimer};
 use super::timers::{NEVER, Timers, Waiter};
 use gamekeeper_io::simulated::Key;
 use std::collections::VecDeque;
@@ -51,6 +52,7 @@ pub(super) struct Pipe {
     /// The bandwidth, if it is limited.
     pub(super) bytes_per_s: Option<NonZeroU64>,
     last_due_ns: u64,
+    pub(super) retransmission: RetransmissionTimer,
     /// The key prefix for this pipe's random numbers.
     pub(super) key: Key,
     pub(super) chunks: u64,
@@ -64,7 +66,7 @@ pub(super) struct Pipe {
 }
 
 impl Pipe {
-    pub(super) fn new(key: Key, window: usize) -> Pipe {
+    pub(super) fn new(key: Key, window: usize, backoff: Backoff) -> Pipe {
         assert!(window > 0, "the window must be at least one byte");
         Pipe {
             bytes: VecDeque::new(),
@@ -74,6 +76,7 @@ impl Pipe {
             window,
             bytes_per_s: None,
             last_due_ns: 0,
+            retransmission: RetransmissionTimer::new(backoff),
             key,
             chunks: 0,
             shut: false,
@@ -97,6 +100,19 @@ impl Pipe {
     /// True if the other side has not acknowledged everything.
     pub(super) fn awaits_ack(&self) -> bool {
         self.taken > 0
+    }
+
+    /// True if data or the end of the stream waits for a blocked route.
+    pub(super) fn is_held(&self) -> bool {
+        self.deliveries
+            .back()
+            .is_some_and(|delivery| delivery.due_ns == NEVER)
+    }
+
+    /// When the data that a healed partition has dropped is retransmitted, unless that has happened.
+    pub(super) fn pending_retransmission_ns(&self, now_ns: u64) -> Option<u64> {
+        let due_ns = self.retransmission.due_ns()?;
+        (now_ns < due_ns && due_ns <= self.deliveries.back()?.due_ns).then_some(due_ns)
     }
 
     pub(super) fn is_shut(&self) -> bool {
@@ -151,12 +167,8 @@ impl Pipe {
 
     fn add_delivery(&mut self, now_ns: u64, latency_ns: Option<u64>, len: usize, fin: bool) -> u64 {
         // Data behind held data is held as well.
-        let behind_held = self
-            .deliveries
-            .back()
-            .is_some_and(|delivery| delivery.due_ns == NEVER);
         let due_ns = match latency_ns {
-            Some(latency_ns) if !behind_held => {
+            Some(latency_ns) if !self.is_held() => {
                 self.last_due_ns = self.last_due_ns.max(now_ns + latency_ns);
                 self.last_due_ns += transmission_ns(len, self.bytes_per_s);
                 self.last_due_ns
@@ -235,8 +247,8 @@ impl Pipe {
         }
     }
 
-    /// Releases held data after the route is unblocked. Chunks arrive in order, each after the
-    /// latency that `latency_ns` returns for it.
+    /// Releases held data after the route is unblocked. Chunks leave with the next retransmission if
+    /// they were lost, and arrive in order, each after the latency that `latency_ns` returns for it.
     pub(super) fn release(
         &mut self,
         timers: &Timers,
@@ -248,7 +260,8 @@ impl Pipe {
         let mut last_ns = now_ns;
         for (nth, delivery) in self.deliveries.iter_mut().enumerate() {
             if delivery.due_ns == NEVER {
-                delivery.due_ns = last_ns.max(now_ns + latency_ns(nth as u64));
+                let sent_ns = now_ns + self.retransmission.resume(now_ns);
+                delivery.due_ns = last_ns.max(sent_ns + latency_ns(nth as u64));
                 delivery.due_ns += transmission_ns(delivery.len, self.bytes_per_s);
             }
             last_ns = last_ns.max(delivery.due_ns);
@@ -288,7 +301,8 @@ mod tests {
     use super::*;
 
     fn pipe(window: usize) -> Pipe {
-        Pipe::new(Key::new(1, "test"), window)
+        let key = Key::new(1, "test");
+        Pipe::new(key, window, Backoff::new(0, key))
     }
 
     fn take(pipe: &mut Pipe, now_ns: u64) -> (ReadResult, Vec<u8>) {

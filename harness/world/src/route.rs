@@ -33,9 +33,9 @@ pub struct NetConfig {
     pub short_write_permille: u64,
     /// Maximum time until a side detects that its connection is broken. Some sides never detect it.
     pub notice_ns_max: u64,
-    /// Maximum time from the end of a partition until held data is retransmitted. The delay never
-    /// exceeds the duration of the partition.
-    pub retransmit_ns_max: u64,
+    /// The port whose connections wait at most about a second between two retransmissions, as with
+    /// `TCP_RTO_MAX_MS`.
+    pub capped_port: Option<u16>,
     /// Whether a half-open connection never responds, as behind a stateful firewall.
     pub silent_half_open: bool,
     /// First and last port whose connections may be corrupted: ports whose protocol has checksums.
@@ -50,7 +50,7 @@ impl Default for NetConfig {
             window_bytes: 256 * 1024,
             short_write_permille: 0,
             notice_ns_max: 2_000_000_000,
-            retransmit_ns_max: 500_000_000,
+            capped_port: None,
             silent_half_open: false,
             corruptible_ports: (0, 0),
         }
@@ -129,6 +129,16 @@ impl Routes {
 
     pub(super) fn is_blocked(&self, from: HostId, to: HostId) -> bool {
         self.get(from, to).is_blocked()
+    }
+
+    /// True if the route drops packets. A clog only delays them.
+    pub(super) fn is_partitioned(&self, from: HostId, to: HostId) -> bool {
+        self.get(from, to).partitions > 0
+    }
+
+    /// The shortest round trip between two hosts.
+    pub(super) fn round_trip_ns(&self, a: HostId, b: HostId) -> u64 {
+        self.get(a, b).latency.base_ns + self.get(b, a).latency.base_ns
     }
 
     /// Latency of the chunk identified by `key`; `None` while the route is blocked.

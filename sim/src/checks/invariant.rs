@@ -122,6 +122,7 @@ invariants! {
     ConnectedCandidate(Always, "a server votes for itself only while it has links to a quorum", "a vote that is not reconsidered when a link closes"),
     PromisedOnce(Always, "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
     SyncQuorum(Always, "a leader replies to a sync only after a quorum has acknowledged a ping sent after the sync arrived", "an acknowledgement of an earlier ping counted as a confirmation"),
+    RenewalQuorum(Always, "a leader renews a learner's leases only if a quorum of replicas has followed it since the learner's report was sent", "a quorum that is counted by server id, or a report that confirms those of other servers"),
     LeaderIsVoter(Always, "a leader proposes nothing once it is no longer a voter", "a leader that does not step down after it has become an observer"),
     PromptDelivery(Always, "a server begins to deliver as soon as it learns that a durable entry is committed", "an acknowledgement or a commit that was ignored during synchronisation"),
     PromptHeartbeat(Always, "a heartbeat or a lease renewal waits behind a bounded amount of data on its link", "a message in the wrong lane, or data that is buffered before the socket has drained"),
@@ -153,6 +154,7 @@ invariants! {
     NothingLeft(Always, "a server keeps no state for sessions, links and snapshot transfers that have ended", "a table entry that is not removed when its client leaves or its link ends"),
 
     // Liveness.
+    TimelyFailover(FaultModel, "a healthy, synchronised quorum replaces a failed leader and commits within a few leader timeouts", "an election that waits for the most patient follower"),
     QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline, even on a slow network", "a message that was dropped, or a timer that was not set"),
     StableRoles(Always, "no member stops serving without a fault of itself, its leader or their quorum, a reconfiguration or a leadership transfer, and a slow network causes at most one election", "a heartbeat that was delayed, or a timeout that is too short"),
     RemovedLeaderReplies(Always, "a healthy leader applies its own removal before any other server does, so that it can reply to the reconfig", "a commit that does not wait for the leader's own disk"),

@@ -33,7 +33,10 @@ pub struct Cause {
     /// The voters that the operator wanted when the cause began.
     pub voters: Vec<u16>,
     pub start_ns: u64,
-    /// The end, including that of the operations which the cause has slowed down.
+    /// The planned end of a fault.
+    pub healed_ns: u64,
+    /// The end, including that of the operations which the cause has slowed down, and the retransmission
+    /// of the data that it has dropped.
     pub end_ns: u64,
     /// The number of exits of its server that the cause can still explain.
     exits_left: u64,
@@ -72,8 +75,9 @@ impl Cause {
         }
     }
 
+    /// The planned duration of a fault.
     pub fn duration_ns(&self) -> u64 {
-        self.end_ns - self.start_ns
+        self.healed_ns - self.start_ns
     }
 
     /// True if the cause holds the traffic between some servers, and breaks no connection.
@@ -131,6 +135,7 @@ impl Causes {
             servers: Vec::new(),
             voters: Vec::new(),
             start_ns: 0,
+            healed_ns: 0,
             end_ns: 0,
             exits_left: 0,
         };
@@ -143,6 +148,10 @@ impl Causes {
 
     pub fn all(&self) -> &[Cause] {
         &self.all
+    }
+
+    pub(super) fn all_mut(&mut self) -> &mut [Cause] {
+        &mut self.all
     }
 
     pub(super) fn apply(&mut self, seen: &Observation<'_>, desired: &Roster) {
@@ -182,6 +191,7 @@ impl Causes {
             servers: injected.servers,
             voters,
             start_ns: injected.during_ns.start,
+            healed_ns: injected.during_ns.end,
             end_ns: injected.during_ns.end + lingers_ns,
             exits_left,
         });
@@ -196,6 +206,7 @@ impl Causes {
             servers: Vec::new(),
             voters,
             start_ns: now_ns,
+            healed_ns: now_ns,
             end_ns: u64::MAX,
             exits_left: 0,
         });

@@ -9,6 +9,7 @@ use super::probes::ProbeCounts;
 use super::process::Process;
 use super::progress::Progress;
 use super::replicas::Replicas;
+use super::retransmission::prolong_partition;
 use super::servers::{ServerModel, Servers};
 use super::sessions::Sessions;
 use super::source::EventSource;
@@ -130,6 +131,10 @@ impl ClusterModel {
             ensembles: &self.ensembles,
             deployment: &self.deployment,
         };
+        let machines = self.health.machines.advance(tick);
+        for pending in &tick.retransmissions {
+            prolong_partition(pending, machines, self.causes.all_mut());
+        }
         self.health.slow_network.add_causes(self.causes.all());
         self.health.tick(
             now_ns,

@@ -38,6 +38,7 @@ pub mod quorum;
 pub mod removals;
 pub mod replicas;
 pub mod retention;
+mod retransmission;
 pub mod servers;
 pub mod sessions;
 pub mod snapshot_format;

@@ -414,6 +414,7 @@ pub type ClusterHealth = BTreeMap<u16, Health>;
 #[derive(Default)]
 pub struct Tick {
     pub machines: ClusterHealth,
+    pub retransmissions: Vec<Retransmission>,
     pub has_name_outage: bool,
     /// The operator is in the middle of an action.
     pub is_operator_busy: bool,
@@ -421,6 +422,25 @@ pub struct Tick {
     pub lost: Vec<LostConnection>,
     pub outstanding: Vec<Outstanding>,
     pub pinging: Vec<PingingSession>,
+}
+
+/// A connection that is still silent after a partition, because its sender has backed off.
+#[derive(Clone, Copy, Debug)]
+pub struct Retransmission {
+    pub route: Route,
+    /// When the partition began.
+    pub partitioned_ns: u64,
+    pub due_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Route {
+    Peers {
+        from: u16,
+        to: u16,
+    },
+    /// Between this server and a client, in either direction.
+    ClientOf(u16),
 }
 
 /// What the operator's client observes while it makes one change.

@@ -58,7 +58,10 @@ fn run_here(
     keep: Keep,
     checks: Vec<&'static Registration>,
 ) -> Run {
-    let config = scenario.world((config::PEER_PORT, config::PEER_PORT), keep);
+    let mut config = scenario.world((config::PEER_PORT, config::PEER_PORT), keep);
+    if scenario.settings.capped_backoff {
+        config.network.capped_port = Some(config::PEER_PORT);
+    }
     // Handles to the results are kept outside of the run, so that they survive a panic.
     let before_panic = RefCell::new(None);
     let ran = world::run_here(config, async |world: World| {

@@ -8,8 +8,10 @@ use gamekeeper_workload::WorkloadKind;
 
 /// The time that a busy server needs for a lease renewal even if the network and disk are fast.
 const PROCESSING_MS: u64 = 20;
-/// After a partition, held data is retransmitted within this time.
-pub const RETRANSMIT_MS: u64 = 500;
+/// The most for which an election waits for further votes and statuses.
+const VOTING_MS: u64 = 500;
+/// An election and a synchronisation take at most as long as this many commits.
+const COMMITS_PER_ELECTION_MAX: u64 = 4;
 /// How long a busy server may need for a response even if network and disk are fast.
 pub const RESPONSE_MS_MIN: u64 = 300;
 /// A request may wait behind this many commits, because the generated limits are small.
@@ -163,10 +165,14 @@ impl Delays {
         COMMITS_PER_REQUEST_MAX * self.response_ms()
     }
 
-    /// How long a fault has consequences after its end: retransmissions, and timeouts that are
-    /// about to fire.
+    /// How long a fault has consequences after its end, through timeouts that are about to fire.
     pub fn aftermath_ms(&self) -> u64 {
-        RETRANSMIT_MS + 2 * self.leader_timeout_ms
+        2 * self.leader_timeout_ms
+    }
+
+    /// The time in which healthy servers notice the loss of their leader, and follow a new one.
+    pub fn failover_ms(&self) -> u64 {
+        2 * self.leader_timeout_ms + VOTING_MS + COMMITS_PER_ELECTION_MAX * self.commit_ms()
     }
 
     /// The shortest `syncLimit` that meets the conditions, in milliseconds.

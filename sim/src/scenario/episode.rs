@@ -5,7 +5,7 @@
 //! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
 //! clients usually need a second fault during its recovery from the first.
 
-use super::conditions::Delays;
+use super::conditions::{Delays, silence_memory_ms};
 use super::constraints::election_ms_max;
 use super::event_kind::Change;
 use super::feature::Feature;
@@ -33,6 +33,8 @@ const OPERATED_PERMILLE: u64 = 150;
 const LEADER_DISK_PERMILLE: u64 = 150;
 /// Share of the remaining episodes of an ensemble in which the network stays slow.
 const SLOW_NETWORK_PERMILLE: u64 = 250;
+/// Share of the rest in which the leader fails while some followers remember a short fault.
+const FAILOVER_PERMILLE: u64 = 250;
 /// Share of the episodes without any of these in which a short fault repeats.
 const REPEATED_PERMILLE: u64 = 200;
 /// That share for a sole voter, which has no other lasting condition.
@@ -87,8 +89,8 @@ pub(super) fn generate_ensemble(
         file.restore(scenario);
     }
     // With short ticks, a third of `syncLimit` is below the leader timeout, so no server would notice.
-    let has_default_tick =
-        is_about_slow_network(scenario) && !scenario.settings.has(Feature::ShortTick);
+    let has_default_tick = (is_about_slow_network(scenario) || is_about_failover(scenario))
+        && !scenario.settings.has(Feature::ShortTick);
     let cluster = scenario.cluster;
     let settings = &mut scenario.settings;
     // As in ZooKeeper, a standalone server cannot be reconfigured.
@@ -138,6 +140,13 @@ fn is_about_slow_network(scenario: &Scenario) -> bool {
         && !is_operated(scenario.seed)
         && !is_about_leader_disk(scenario)
         && fork(scenario.seed, "slow network").chance(SLOW_NETWORK_PERMILLE)
+}
+
+fn is_about_failover(scenario: &Scenario) -> bool {
+    scenario.cluster.voters > 1
+        && !is_operated(scenario.seed)
+        && !is_about_leader_disk(scenario)
+        && fork(scenario.seed, "failover").chance(FAILOVER_PERMILLE)
 }
 
 fn has_repeated_faults(scenario: &Scenario) -> bool {
@@ -333,6 +342,9 @@ impl Script {
             // Any other fault would end the promise. Storms have those combinations.
             script.plan = slow_network::generate(scenario, &mut generator.rng);
             return script;
+        } else if is_about_failover(scenario) {
+            script.plan = generator.failover_after_fault();
+            return script;
         } else if has_repeated_faults(scenario) {
             script.plan = repeated_faults::generate(scenario, &mut generator.rng);
             return script;
@@ -416,6 +428,37 @@ impl Generator<'_> {
                 .into_iter()
                 .map(|fault| PlannedFault::new(0, for_ms, fault)),
         )
+    }
+
+    /// Generates short faults of a minority of followers, and then a failure of the leader.
+    fn failover_after_fault(&mut self) -> Vec<PlannedFault> {
+        let timing = &self.scenario.settings.timing;
+        let sync_limit_ms = timing.sync_limit * timing.tick_ms;
+        let mut plan = Vec::new();
+        for nth in 1..=self.scenario.cluster.voters / 2 {
+            let target = Target::Follower(nth);
+            let direction = self.direction();
+            let fault = if self.rng.chance(600) {
+                Fault::Isolate { target, direction }
+            } else {
+                self.server_fault(target)
+            };
+            let for_ms = self
+                .rng
+                .log_range(timing.tick_ms.div_ceil(2), sync_limit_ms);
+            plan.push(PlannedFault::new(0, for_ms, fault));
+        }
+        let target = Target::Leader;
+        let direction = self.direction();
+        let mode = self.rng.pick(&[KillMode::Crash, KillMode::PowerLoss]);
+        let failure = match self.rng.below(3) {
+            0 => Fault::Kill { target, mode },
+            1 => Fault::Pause { target },
+            _ => Fault::Isolate { target, direction },
+        };
+        let at_ms = end_ms(&plan) + self.rng.range(1, silence_memory_ms(timing));
+        plan.push(PlannedFault::new(at_ms, self.duration_ms(), failure));
+        plan
     }
 
     /// Generates a hung disk, or one that makes progress but falls behind.

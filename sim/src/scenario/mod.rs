@@ -23,8 +23,8 @@ mod types;
 mod vary;
 
 pub use conditions::{
-    Delays, RESPONSE_MS_MIN, RETRANSMIT_MS, meets_conditions, move_ms, session_margin_ms,
-    silence_memory_ms, slow_round_trip_ms_max,
+    Delays, RESPONSE_MS_MIN, meets_conditions, move_ms, session_margin_ms, silence_memory_ms,
+    slow_round_trip_ms_max,
 };
 pub use constraints::election_ms_max;
 pub(crate) use constraints::{DRIFT_FAULTS_PPM_MAX, needs_large_limits};

@@ -24,6 +24,8 @@ const STEPS_PER_S: (u64, u64) = (8, 14);
 /// The label of the hostile clients' random stream. Changing it changes the run of every seed.
 const HOSTILE: &str = "raw";
 
+/// Share of the seeds whose kernel can cap TCP's back-off.
+const CAPPED_BACKOFF_PERMILLE: u64 = 400;
 /// Share of the seeds in which a client logs in with DIGEST-MD5.
 const LOGINS_PERMILLE: u64 = 200;
 /// Share of the seeds in which a client reads slowly through a proxy.
@@ -46,6 +48,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         timing: timing(&mut fork(seed, "timing")),
         sizes: sizes(&mut fork(seed, "sizes")),
         peer_links: PeerLinks::default(),
+        capped_backoff: fork(seed, "kernel").chance(CAPPED_BACKOFF_PERMILLE),
         workloads: workloads(seed),
         operator: operator_plan::generate_files(seed),
         probes: Vec::new(),

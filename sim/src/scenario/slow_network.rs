@@ -1,6 +1,6 @@
 //! Generates a network that stays slow for many round trips: lasting jitter, flapping links, or both.
 
-use super::conditions::{Delays, RETRANSMIT_MS, slow_round_trip_ms_max};
+use super::conditions::{Delays, slow_round_trip_ms_max};
 use super::types::Scenario;
 use gamekeeper_runner::plan::{Direction, Fault, PlannedFault, Target};
 use gamekeeper_world::random::RandomStream;
@@ -60,7 +60,7 @@ fn generate_jitter(
     targets.into_iter().map(delay).collect()
 }
 
-/// Generates periodic partitions that add up to `added_ms` to a round trip.
+/// Generates periodic partitions that add about `added_ms` to a round trip.
 fn generate_flapping(
     scenario: &Scenario,
     added_ms: u64,
@@ -69,7 +69,8 @@ fn generate_flapping(
 ) -> Vec<PlannedFault> {
     let targets = choose_targets(scenario, rng);
     let direction = [Direction::Both, Direction::In, Direction::Out][rng.weighted(&[4, 1, 1])];
-    let down_ms = (added_ms - RETRANSMIT_MS.min(added_ms / 2)).max(1);
+    // TCP's back-off can double a partition, so some of these exceed the conditions.
+    let down_ms = rng.range(added_ms * 2 / 5, added_ms * 4 / 5).max(1);
     let period_ms = for_ms / rng.range(6, 12);
     let mut plan = Vec::new();
     for round in 0..for_ms / period_ms {

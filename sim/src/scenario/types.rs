@@ -24,6 +24,9 @@ pub struct Settings {
     pub sizes: Sizes,
     #[serde(default)]
     pub peer_links: PeerLinks,
+    /// Whether the kernel lets the servers cap TCP's back-off on their links, as Linux 6.15 does.
+    #[serde(default)]
+    pub capped_backoff: bool,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
     /// The probes that a run must reach in order to have tested what the scenario is about.
@@ -132,6 +135,9 @@ impl fmt::Display for Settings {
             s.proposals_max,
             s.conn_requests_max
         )?;
+        if self.capped_backoff {
+            writeln!(f, "tcp        back-off between servers capped at 1 s")?;
+        }
         if self.peer_links != PeerLinks::default() {
             writeln!(f, "peer links {}", self.peer_links)?;
         }

@@ -13,6 +13,8 @@ pub struct TimeBounds {
     /// The scenario meets the documented timing conditions.
     pub meets_conditions: bool,
     pub election_ns: u64,
+    /// The time from the failure of a settled leader until its successor commits.
+    pub failover_ns: u64,
     pub sync_limit_ns: u64,
     /// See [`silence_memory_ms`].
     pub memory_ns: u64,
@@ -38,6 +40,8 @@ impl TimeBounds {
             tick_ms: timing.tick_ms,
             meets_conditions: meets_conditions(scenario),
             election_ns: election_ms_max(timing) * NS_PER_MS,
+            failover_ns: (delays.failover_ms() + timing.finalize_wait_ms + delays.commit_ms())
+                * NS_PER_MS,
             sync_limit_ns: timing.sync_limit * timing.tick_ms * NS_PER_MS,
             memory_ns: silence_memory_ms(timing) * NS_PER_MS,
             slow_round_trip_ns: slow_round_trip_ms_max(timing) * NS_PER_MS,

@@ -344,7 +344,7 @@ impl System for Executables {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["minority_outage", "pauses_interrupt"];
+    const ADDED_KEYS: &[&str] = &["minority_outage", "pauses_interrupt", "tcp_backoff"];
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.spec.settings.iter().map(|(name, values)| {
@@ -361,6 +361,7 @@ impl System for Executables {
             disk_model: self.spec.disk_model,
             timer_slack_us: fork(seed, "timer slack").pick(&TIMER_SLACKS_US),
             pauses_interrupt: fork(seed, "kind of pause").chance(500),
+            tcp_backoff: false,
             theme: self.spec.theme_of(seed),
         };
         let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);

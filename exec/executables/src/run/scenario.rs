@@ -28,6 +28,9 @@ pub struct Settings {
     /// Whether pauses interrupt system calls as `SIGSTOP` does. A paused virtual machine does not.
     #[serde(default)]
     pub pauses_interrupt: bool,
+    /// Whether TCP doubles its wait after each lost retransmission, as on Linux.
+    #[serde(default)]
+    pub tcp_backoff: bool,
     /// The Unix time at the start, in seconds, if it comes from the calendar or the command line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<u32>,
@@ -119,6 +122,9 @@ impl fmt::Display for Settings {
             writeln!(f, "outage     of a minority, after the recovery: {manner}")?;
         }
         writeln!(f, "timeouts   up to {} µs late", self.timer_slack_us)?;
+        if self.tcp_backoff {
+            writeln!(f, "tcp        retransmissions back off")?;
+        }
         if self.pauses_interrupt {
             writeln!(f, "pauses     interrupt system calls")?;
         }

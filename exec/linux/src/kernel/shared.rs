@@ -52,6 +52,8 @@ pub struct Options {
     pub timer_slack_ns: u64,
     /// Whether a pause ends the system calls that Linux does not restart after `SIGSTOP`.
     pub pauses_interrupt: bool,
+    /// Whether TCP's retransmissions back off.
+    pub tcp_backoff: bool,
     /// Added to the wall clocks of the world.
     pub wall_offset_ms: i64,
     /// Returns the lines of a write to a file that also count as output of the main job.

@@ -8,10 +8,10 @@ use super::ports::{choose_receiver, overlaps};
 use super::replies::Exchange;
 use super::socket::{self, Address, Socket, State};
 use super::{Machine, Shared};
-use crate::tcp::{Endpoint, Flag, Segment, TcpState};
+use crate::tcp::{Endpoint, Flag, Resends, Segment, TcpState};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
-use gamekeeper_world::HostId;
+use gamekeeper_world::{Backoff, HostId, RTO_NS_MIN};
 use libc::{SO_REUSEADDR, SO_REUSEPORT, SOCK_STREAM, SOL_SOCKET};
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -19,9 +19,8 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::rc::{Rc, Weak};
 
-/// The least time between retransmissions, in addition to a round trip (`TCP_RTO_MIN`). Linux backs
-/// off to 120 s, but that would extend a fault far into the recovery phase.
-const RESEND_NS_MIN: u64 = 200 * NS_PER_MS;
+/// The most by which the interval between retransmissions exceeds the least one, without back-off.
+const RESEND_SPREAD_NS: u64 = 300 * NS_PER_MS;
 /// The probability that an end notices `break-connections` without sending, in thousandths.
 const NOTICE_PERMILLE: u64 = 750;
 
@@ -185,12 +184,14 @@ impl ControlBlock {
             .route(flow.here.host, flow.there.host)
             .least_latency_ns();
         // The seed decides which end resends first after a partition.
-        let spread_ns = world
-            .net_config()
-            .retransmit_ns_max
-            .saturating_sub(RESEND_NS_MIN);
-        let resend_ns = round_trip_ns + RESEND_NS_MIN + flow.key(Purpose::Resend).upto(spread_ns);
-        let endpoint = Endpoint::open(request, socket.tcp_settings(), resend_ns, world.now_ns());
+        let key = flow.key(Purpose::Resend);
+        let resends = if machine.shared.options.tcp_backoff {
+            Resends::Backoff(Backoff::new(round_trip_ns, key))
+        } else {
+            let interval_ns = round_trip_ns + RTO_NS_MIN + key.upto(RESEND_SPREAD_NS);
+            Resends::Periodic { interval_ns }
+        };
+        let endpoint = Endpoint::open(request, socket.tcp_settings(), resends, world.now_ns());
         let block = Rc::new(ControlBlock {
             flow,
             endpoint: RefCell::new(endpoint),

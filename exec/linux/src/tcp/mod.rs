@@ -2,7 +2,7 @@
 //!
 //! An [`Endpoint`] knows its peer only through [`Segment`]s, which may be lost but not reordered. It
 //! keeps each byte until that is acknowledged, and sends only what the peer's window admits. There is
-//! no congestion control, reassembly, backoff or Nagle's algorithm.
+//! no congestion control, reassembly or Nagle's algorithm.
 //!
 //! A *position* counts the bytes of a stream from 0, and then its FIN.
 
@@ -10,11 +10,13 @@
 mod tests;
 
 use gamekeeper_io::time::NS_PER_S;
+use gamekeeper_world::Backoff;
 use libc::{EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP};
 use nix::errno::Errno;
 use std::collections::VecDeque;
 
 const SYN_INTERVAL_NS: u64 = NS_PER_S;
+const SYN_DOUBLINGS_MAX: u32 = 6;
 /// The timeouts that follow from the defaults of `tcp_syn_retries`, `tcp_synack_retries`,
 /// `tcp_retries2` and `tcp_orphan_retries`.
 const CONNECT_TIMEOUT_NS: u64 = 127 * NS_PER_S;
@@ -116,6 +118,16 @@ pub(crate) struct Keepalive {
     pub(crate) probes_max: u64,
 }
 
+/// When an endpoint repeats a segment that gets no response.
+#[derive(Clone, Copy)]
+pub(crate) enum Resends {
+    /// Unlike on Linux, a fault does not extend far into the recovery phase.
+    Periodic {
+        interval_ns: u64,
+    },
+    Backoff(Backoff),
+}
+
 /// What the one timer of an endpoint does next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Timer {
@@ -131,7 +143,7 @@ enum Timer {
 pub(crate) struct Endpoint {
     state: TcpState,
     settings: Settings,
-    resend_interval_ns: u64,
+    resends: Resends,
     error: Option<Errno>,
     outbox: VecDeque<Segment>,
     /// Whether the socket has been closed.
@@ -158,6 +170,8 @@ pub(crate) struct Endpoint {
     /// When the current wait for the peer began, and when the timer last started.
     waiting_since_ns: u64,
     timer_started_ns: u64,
+    /// How often the timer has expired during the current wait.
+    timeouts: u32,
     /// When the peer last sent anything but a probe, and the number of keepalive probes since then.
     heard_ns: u64,
     probes: u64,
@@ -168,13 +182,13 @@ impl Endpoint {
     pub(crate) fn open(
         request: Option<&Segment>,
         settings: Settings,
-        resend_interval_ns: u64,
+        resends: Resends,
         now_ns: u64,
     ) -> Endpoint {
         let mut endpoint = Endpoint {
             state: request.map_or(TcpState::SynSent, |_| TcpState::SynReceived),
             settings,
-            resend_interval_ns,
+            resends,
             error: None,
             outbox: VecDeque::new(),
             is_orphan: false,
@@ -192,6 +206,7 @@ impl Endpoint {
             has_fin: false,
             waiting_since_ns: now_ns,
             timer_started_ns: now_ns,
+            timeouts: 0,
             heard_ns: now_ns,
             probes: 0,
         };
@@ -467,14 +482,36 @@ impl Endpoint {
     pub(crate) fn due_ns(&self) -> Option<u64> {
         let started_ns = self.timer_started_ns;
         Some(match self.timer()? {
-            Timer::Handshake => started_ns + SYN_INTERVAL_NS,
-            Timer::Resend | Timer::ProbeWindow => started_ns + self.resend_interval_ns,
+            timer @ (Timer::Handshake | Timer::Resend | Timer::ProbeWindow) => {
+                started_ns + self.resend_wait_ns(timer)
+            }
             Timer::Expire => started_ns + TIME_WAIT_NS,
             Timer::Keepalive if self.probes > 0 => {
                 started_ns + self.settings.keepalive?.interval_ns
             }
             Timer::Keepalive => started_ns.max(self.heard_ns) + self.settings.keepalive?.idle_ns,
         })
+    }
+
+    fn resend_wait_ns(&self, timer: Timer) -> u64 {
+        let wait_ns = match (self.resends, timer) {
+            (Resends::Periodic { .. }, Timer::Handshake) => return SYN_INTERVAL_NS,
+            (Resends::Periodic { interval_ns }, _) => return interval_ns,
+            (Resends::Backoff(_), Timer::Handshake) => {
+                SYN_INTERVAL_NS << self.timeouts.min(SYN_DOUBLINGS_MAX)
+            }
+            (Resends::Backoff(backoff), Timer::Resend) => backoff.wait_ns(self.timeouts),
+            // Window probes do not begin with a tail loss probe.
+            (Resends::Backoff(backoff), _) => backoff.wait_ns(self.timeouts + 1),
+        };
+        // The back-off does not delay a user timeout (`tcp_clamp_rto_to_user_timeout`).
+        match self.settings.user_timeout_ns {
+            Some(limit_ns) if self.timeouts > 0 && self.state != TcpState::SynReceived => {
+                let waited_ns = self.timer_started_ns - self.waiting_since_ns;
+                wait_ns.min(limit_ns.saturating_sub(waited_ns))
+            }
+            _ => wait_ns,
+        }
     }
 
     /// True if the timer only sends probes, for as long as the peer responds to them.
@@ -492,6 +529,7 @@ impl Endpoint {
             return;
         };
         self.timer_started_ns = now_ns;
+        self.timeouts += 1;
         if self.has_timed_out(timer, now_ns) {
             if timer == Timer::Keepalive {
                 self.signal(Flag::Reset);
@@ -534,6 +572,7 @@ impl Endpoint {
     }
 
     fn begin_wait(&mut self, now_ns: u64) {
+        self.timeouts = 0;
         self.waiting_since_ns = now_ns;
         self.timer_started_ns = now_ns;
     }

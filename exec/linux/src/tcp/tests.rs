@@ -37,9 +37,11 @@ struct Pair {
 
 impl Pair {
     fn new(timing: Key) -> Pair {
-        let resend_ns = |end| 200 * NS_PER_MS + timing.and(end).upto(300 * NS_PER_MS);
-        let mut client = Endpoint::open(None, SETTINGS, resend_ns(0), 0);
-        let server = Endpoint::open(client.take_segment().as_ref(), SETTINGS, resend_ns(1), 0);
+        let resends = |end| Resends::Periodic {
+            interval_ns: 200 * NS_PER_MS + timing.and(end).upto(300 * NS_PER_MS),
+        };
+        let mut client = Endpoint::open(None, SETTINGS, resends(0), 0);
+        let server = Endpoint::open(client.take_segment().as_ref(), SETTINGS, resends(1), 0);
         let ends = [client, server].map(|endpoint| End {
             endpoint,
             is_deaf: false,
@@ -285,4 +287,45 @@ fn orphans_and_unanswered_senders_end() {
         pair.run_until(timeout_ns + NS_PER_S);
         assert_eq!(pair.ends[CLIENT].endpoint.state, TcpState::Close, "{steps}");
     }
+}
+
+/// Partitions a pair whose client backs off, and lets the client write.
+fn write_into_partition(user_timeout_ns: Option<u64>) -> Pair {
+    let key = Key::new(0, "back-off");
+    let mut pair = Pair::new(key);
+    pair.inject("cut", "c");
+    let client = &mut pair.ends[CLIENT].endpoint;
+    client.resends = Resends::Backoff(Backoff::new(0, key));
+    client.settings.user_timeout_ns = user_timeout_ns;
+    client.write(b"x", 0);
+    pair
+}
+
+#[test]
+fn with_backoff_a_partition_silences_a_connection_for_as_long_as_on_linux() {
+    let measured = include_str!("../../../../harness/world/tests/backoff.txt");
+    for (partition, silence) in measured
+        .lines()
+        .filter_map(|line| line.split_once(" uncapped "))
+    {
+        let [partition_ns, linux_ns] =
+            [partition, silence].map(|ms| ms.parse::<u64>().unwrap() * NS_PER_MS);
+        let mut pair = write_into_partition(None);
+        pair.run_until(partition_ns);
+        pair.inject("heal", "c");
+        pair.run_until(linux_ns * 11 / 12);
+        assert_eq!(pair.ends[SERVER].endpoint.unread_bytes(), 0, "{partition}");
+        pair.run_until(linux_ns * 13 / 12);
+        assert_eq!(pair.ends[SERVER].endpoint.unread_bytes(), 1, "{partition}");
+    }
+}
+
+#[test]
+fn backoff_does_not_delay_a_user_timeout() {
+    let mut pair = write_into_partition(Some(8 * NS_PER_S));
+    pair.run_until(8 * NS_PER_S);
+    assert_eq!(
+        pair.ends[CLIENT].endpoint.take_error(),
+        Some(Errno::ETIMEDOUT)
+    );
 }

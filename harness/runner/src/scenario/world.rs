@@ -10,8 +10,6 @@ use gamekeeper_world::{DiskConfig, HostId, LatencyModel, NetConfig, World, World
 const LOG_LINES_MAX: usize = 200_000;
 /// The probability that a write to a connection accepts only part of the data, in thousandths.
 const SHORT_WRITE_PERMILLE: u64 = 20;
-/// After a partition heals, held data is retransmitted within this time.
-const RETRANSMIT_NS_MAX: u64 = 500_000_000;
 
 impl<S> Scenario<S> {
     /// Builds the world configuration. Only connections to `corruptible_ports` may have flipped
@@ -24,7 +22,6 @@ impl<S> Scenario<S> {
                 window_bytes: self.network.window_bytes,
                 short_write_permille: SHORT_WRITE_PERMILLE,
                 notice_ns_max: self.network.notice_ms_max * NS_PER_MS,
-                retransmit_ns_max: RETRANSMIT_NS_MAX,
                 silent_half_open: self.network.silent_half_open,
                 corruptible_ports,
                 ..NetConfig::default()

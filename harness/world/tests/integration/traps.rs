@@ -222,7 +222,7 @@ fn connection_continues_without_loss_after_a_partition() {
         world.partition_both(echo, caller);
         world.sleep_ms(5_000).await;
         world.heal_both(echo, caller);
-        world.sleep_ms(1_000).await;
+        world.sleep_ms(3_000).await;
         assert!(notes.all().len() > 5, "{:?}", notes.all());
         assert!(notes.all().iter().all(|note| note == "read: bytes"));
     });
@@ -238,7 +238,7 @@ fn overlapping_partitions_must_each_be_healed() {
         world.sleep_ms(5_000).await;
         assert_eq!(notes.all(), before);
         world.rejoin(echo, &[echo, caller]);
-        world.sleep_ms(1_000).await;
+        world.sleep_ms(3_000).await;
         assert!(notes.all().len() > before.len());
     });
 }

@@ -243,6 +243,6 @@ mod tests {
         flap([2, 2], 0).assert_holds(Invariant::StableRoles);
         flap([2, 2], 21).assert_holds(Invariant::StableRoles);
         flap([1, 2], 4).assert_holds(Invariant::StableRoles);
-        flap([3, 3], 4).assert_holds(Invariant::StableRoles);
+        flap([4, 4], 4).assert_holds(Invariant::StableRoles);
     }
 }

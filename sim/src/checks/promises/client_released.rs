@@ -48,7 +48,7 @@ fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
         let is_only_cause = [cause.start_ns, at_ns]
             .iter()
             .all(|ns| acts_alone(run, cause, *ns));
-        if cause.start_ns < connection.ended_ns && at_ns < cause.end_ns.min(run.end_ns) {
+        if cause.start_ns < connection.ended_ns && at_ns < cause.healed_ns.min(run.end_ns) {
             let what = || {
                 format!(
                     "server {} kept the client of session {:#x}, although {condition} since {}",
@@ -75,7 +75,7 @@ fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings
     let mut attempts = run.lost.iter().filter(|it| {
         cause.servers == [it.server as u16]
             && it.connected >= cause.start_ns + isolation_ms(run) * NS_PER_MS
-            && it.until < cause.end_ns.min(run.end_ns)
+            && it.until < cause.healed_ns.min(run.end_ns)
     });
     let is_only_cause = |it: &LostConnection| acts_alone(run, cause, it.until);
     let Some(rejected) = attempts.find(|it| it.since == it.until && is_only_cause(it)) else {

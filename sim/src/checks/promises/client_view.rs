@@ -15,9 +15,6 @@ use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source};
 use gamekeeper_workload::LostConnection;
 
-/// An election and a synchronisation take at most as long as this many commits.
-const COMMITS_PER_ELECTION_MAX: u64 = 4;
-
 /// All that a promise may depend on.
 pub struct ClientView<'a> {
     pub scenario: &'a Scenario,
@@ -71,11 +68,6 @@ impl<'a> ClientView<'a> {
 
     pub fn began_ns(&self, connection: &ClientConnection) -> u64 {
         self.history.records[connection.first_frame].time
-    }
-
-    /// The time in which healthy servers notice the loss of their leader, and follow a new one.
-    pub fn failover_ms(&self) -> u64 {
-        self.delays.aftermath_ms() + COMMITS_PER_ELECTION_MAX * self.delays.commit_ms()
     }
 
     /// The causes that may affect a client at `at_ns`, if it needs `notice_ms` to notice a dead

@@ -9,7 +9,6 @@ use crate::model::causes::Cause;
 use crate::model::client_history::ClientConnection;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
-use crate::scenario::RETRANSMIT_MS;
 use crate::setup::exemption::Exemption;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
@@ -50,7 +49,7 @@ fn check_notice(run: &ClientView<'_>, connection: &ClientConnection, findings: &
     let may_have_delayed = |cause: &Cause| {
         cause.delays_clients_of(connection.server)
             && cause.start_ns <= received_ns
-            && received_ns <= cause.end_ns + RETRANSMIT_MS * NS_PER_MS + transit_ns
+            && received_ns <= cause.end_ns + transit_ns
     };
     let exemptions =
         run.rollback | Exemption::DelayedFrame.when(run.causes.iter().any(may_have_delayed));

@@ -104,7 +104,7 @@ fn reason_to_keep(
     // one like a short one.
     let until_ns = lost
         .until
-        .min(ended_ns.saturating_add(run.failover_ms() * NS_PER_MS));
+        .min(ended_ns.saturating_add(run.delays.failover_ms() * NS_PER_MS));
     let outage_ms = (until_ns - first.start_ns) / NS_PER_MS + renewal_ms;
     // The other servers cannot tell a power cut from a partition.
     if is_survivor && !is_failover || causes.iter().all(|it| it.severity() == Severity::Delay) {
@@ -165,7 +165,7 @@ fn is_other_server_away(cause: &Cause, lost: &LostConnection) -> bool {
     is_silent
         && cause.voters.len() >= 3
         && !cause.servers.contains(&(lost.server as u16))
-        && lost.until < cause.end_ns
+        && lost.until < cause.healed_ns
 }
 
 /// True if a server that has missed the writes of this interval may need a snapshot.

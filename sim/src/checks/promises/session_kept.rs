@@ -77,7 +77,7 @@ fn can_reconnect(run: &ClientView<'_>, connection: &ClientConnection, causes: &[
         .session_ms_min()
         .max(u64::from(servers) * handshake_ms);
     // The client's idle time and its backoff take the other half of the timeout.
-    let outlasts_failover = run.failover_ms() + handshake_ms < connection.timeout_ms / 2;
+    let outlasts_failover = run.delays.failover_ms() + handshake_ms < connection.timeout_ms / 2;
     // The operator may remove or move any server for good.
     let is_operated = run
         .causes

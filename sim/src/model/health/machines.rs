@@ -24,6 +24,12 @@ impl Machines {
         links.filter_map(move |(other, fault)| (*other == b.0).then_some(*fault))
     }
 
+    /// Begins a tick with the effects of the nemesis's faults, and returns them.
+    pub(in crate::model) fn advance(&mut self, tick: &Tick) -> &mut ClusterHealth {
+        self.before = std::mem::replace(&mut self.now, tick.machines.clone());
+        &mut self.now
+    }
+
     /// Adds what the nemesis cannot know to the effects of its faults.
     pub(super) fn tick(
         &mut self,
@@ -32,7 +38,6 @@ impl Machines {
         deployment: &Deployment,
         exemptions: &mut Exemptions,
     ) {
-        self.before = std::mem::replace(&mut self.now, tick.machines.clone());
         if tick.has_name_outage {
             self.add_unresolved(servers, deployment, exemptions);
         }

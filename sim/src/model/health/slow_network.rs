@@ -7,7 +7,6 @@ use crate::model::causes::{Cause, CauseKind};
 use crate::model::observation::Tick;
 use crate::model::servers::Servers;
 use crate::model::voter_sets::Voters;
-use crate::scenario::RETRANSMIT_MS;
 use crate::setup::time_bounds::TimeBounds;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_io::time::NS_PER_MS;
@@ -33,6 +32,8 @@ pub struct SlowPeriod {
     pub round_trip_ns: u64,
     /// The latest interval in which partitions left no time for a round trip.
     blocked_ns: Range<u64>,
+    /// The longest round trip between partitions, as of the latest fault.
+    unblocked_ns: u64,
     /// When the servers may have forgotten all faults of the period.
     forgotten_ns: u64,
 }
@@ -47,9 +48,14 @@ impl SlowNetwork {
         }
     }
 
-    /// Accounts for the causes that have begun since the previous tick.
+    /// Accounts for the causes that have begun or were prolonged since the previous tick.
     pub(in crate::model) fn add_causes(&mut self, causes: &[Cause]) {
         let limit_ns = self.bounds.slow_round_trip_ns;
+        if let Some(period) = &mut self.period {
+            for cause in &causes[..self.known_causes] {
+                period.extend_to(cause, &self.bounds);
+            }
+        }
         for (index, cause) in causes.iter().enumerate().skip(self.known_causes) {
             if std::mem::take(&mut self.was_calm) && self.period.is_none() {
                 self.period = Some(SlowPeriod::new(cause.start_ns));
@@ -57,11 +63,10 @@ impl SlowNetwork {
             self.period.take_if(|_| !cause.delays_peers());
             if let Some(period) = &mut self.period {
                 period.add(cause, &causes[..index], &self.bounds);
-                if period.round_trip_ns >= limit_ns {
-                    self.period = None;
-                }
             }
         }
+        self.period
+            .take_if(|period| period.round_trip_ns >= limit_ns);
         self.known_causes = causes.len();
     }
 
@@ -101,6 +106,7 @@ impl SlowPeriod {
             changed_ns: since_ns,
             round_trip_ns: 0,
             blocked_ns: 0..0,
+            unblocked_ns: 0,
             forgotten_ns: since_ns,
         }
     }
@@ -109,28 +115,35 @@ impl SlowPeriod {
         let is_repeated = |it: &Cause| {
             it.kind == cause.kind
                 && it.duration_ns() >= cause.duration_ns()
-                && cause.start_ns < it.end_ns + bounds.memory_ns
+                && cause.start_ns < it.healed_ns + bounds.memory_ns
         };
         if !earlier.iter().any(is_repeated) {
             self.changed_ns = cause.start_ns;
         }
-        self.forgotten_ns = self.forgotten_ns.max(cause.end_ns + bounds.memory_ns);
         let active = earlier.iter().filter(|it| it.end_ns > cause.start_ns);
-        let unblocked_ns = bounds.delays.round_trip_ms_max() * NS_PER_MS
+        self.unblocked_ns = bounds.delays.round_trip_ms_max() * NS_PER_MS
             + 2 * link_jitter_ns(active.chain([cause]));
-        if self.blocked_ns.end + unblocked_ns < cause.start_ns {
+        if self.blocked_ns.end + self.unblocked_ns < cause.start_ns {
             self.blocked_ns = cause.start_ns..cause.start_ns;
         }
-        if cause.is_partition() {
-            // Adjoining partitions form a longer one, even if each of them is a repetition.
-            if self.blocked_ns.start + bounds.delays.ping_ms * NS_PER_MS < cause.start_ns {
-                self.changed_ns = cause.start_ns;
-            }
-            let retransmit_ns =
-                (cause.end_ns - self.blocked_ns.start).min(RETRANSMIT_MS * NS_PER_MS);
-            self.blocked_ns.end = self.blocked_ns.end.max(cause.end_ns + retransmit_ns);
+        // Adjoining partitions form a longer one, even if each of them is a repetition.
+        let adjoins = self.blocked_ns.start + bounds.delays.ping_ms * NS_PER_MS < cause.start_ns;
+        if cause.is_partition() && adjoins {
+            self.changed_ns = cause.start_ns;
         }
-        let round_trip_ns = unblocked_ns + self.blocked_ns.end - self.blocked_ns.start;
+        self.extend_to(cause, bounds);
+    }
+
+    /// Accounts for the end of a cause.
+    fn extend_to(&mut self, cause: &Cause, bounds: &TimeBounds) {
+        if cause.start_ns < self.since_ns {
+            return;
+        }
+        self.forgotten_ns = self.forgotten_ns.max(cause.end_ns + bounds.memory_ns);
+        if cause.is_partition() {
+            self.blocked_ns.end = self.blocked_ns.end.max(cause.end_ns);
+        }
+        let round_trip_ns = self.unblocked_ns + self.blocked_ns.end - self.blocked_ns.start;
         self.round_trip_ns = self.round_trip_ns.max(round_trip_ns);
     }
 }

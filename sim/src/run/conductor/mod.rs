@@ -14,7 +14,7 @@ use super::file_faults::FileFaults;
 use super::hosts::{ClientMain, ClientResults, WorldBuilder};
 use super::operator::{Controls, Operator};
 use super::stream::Stream;
-use crate::model::observation::{Fact, Tick};
+use crate::model::observation::{Fact, Retransmission, Route, Tick};
 use crate::model::retention::find_unpurged;
 use crate::scenario::{
     self, Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max,
@@ -339,7 +339,11 @@ impl Conductor {
             let mut next_ns = due.into_iter().flatten().fold(end_ns, u64::min);
             if self.is_ticking {
                 next_ns = next_ns.min(now_ns + TICK_NS);
-                self.tick();
+                let retransmissions = self.pending_retransmissions();
+                for pending in &retransmissions {
+                    next_ns = next_ns.min(pending.due_ns);
+                }
+                self.tick(retransmissions);
             }
             let _woken = race(self.commands.woken(), self.world.sleep_until_ns(next_ns)).await;
         }
@@ -362,9 +366,31 @@ impl Conductor {
         self.stream.report(Fact::LivenessEnded(exemption));
     }
 
-    fn tick(&self) {
+    fn pending_retransmissions(&self) -> Vec<Retransmission> {
+        let server_on = |host: HostId| {
+            let index = self.servers.iter().position(|server| *server == host)?;
+            Some(index as u16 + 1)
+        };
+        let mut retransmissions = Vec::new();
+        for pending in self.world.pending_retransmissions() {
+            let route = match (server_on(pending.from), server_on(pending.to)) {
+                (Some(from), Some(to)) => Route::Peers { from, to },
+                (Some(server), None) | (None, Some(server)) => Route::ClientOf(server),
+                (None, None) => continue,
+            };
+            retransmissions.push(Retransmission {
+                route,
+                partitioned_ns: pending.partitioned_ns,
+                due_ns: pending.due_ns,
+            });
+        }
+        retransmissions
+    }
+
+    fn tick(&self, retransmissions: Vec<Retransmission>) {
         self.stream.report(Fact::Tick(&Tick {
             machines: self.nemesis.cluster_health(),
+            retransmissions,
             has_name_outage: self.nemesis.has_name_outage(),
             is_operator_busy: self.operator.is_busy(),
             lost: self.recorder.take_lost_connections(),

@@ -72,6 +72,7 @@ impl<'a> Engine<'a> {
             sync_latency: scenario.disk.sync.into(),
             timer_slack_ns: u64::from(scenario.settings.timer_slack_us) * 1000,
             pauses_interrupt: scenario.settings.pauses_interrupt,
+            tcp_backoff: scenario.settings.tcp_backoff,
             wall_offset_ms: scenario
                 .settings
                 .start_time_in(spec)

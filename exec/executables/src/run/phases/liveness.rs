@@ -15,6 +15,7 @@ use crate::run::supervisor::Member;
 use crate::spec::machine::Role;
 use gamekeeper_io::time::{NS_PER_MS, NS_PER_S};
 use gamekeeper_reports::rundir::{Evidence, Verdict, seconds};
+use gamekeeper_world::Backoff;
 
 /// Fewer operations of a kind may all have failed by chance.
 const ATTEMPTS_MIN: usize = 3;
@@ -511,8 +512,15 @@ impl Limit {
         if period_ms > 0 {
             text += &format!(" plus {period_ms} ms (`start_period`)");
         }
+        // A connection can stay silent for as long again as the faults have lasted.
+        let mut backoff_ms = 0;
+        if conductor.scenario.settings.tcp_backoff {
+            backoff_ms =
+                Backoff::wait_ns_max(conductor.scenario.phases.faults_ms * NS_PER_MS) / NS_PER_MS;
+            text += &format!(" plus {backoff_ms} ms (`tcp_backoff`)");
+        }
         Limit {
-            ns: (limit_ms + period_ms) * NS_PER_MS,
+            ns: (limit_ms + period_ms + backoff_ms) * NS_PER_MS,
             text,
         }
     }

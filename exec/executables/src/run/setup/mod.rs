@@ -143,6 +143,7 @@ impl<'a> Request<'a> {
         let seed = fork(index as u64, "set-up").word();
         let mut scenario = Scenario::sample(seed, run.cluster, run.settings.clone());
         scenario.settings.timer_slack_us = 0;
+        scenario.settings.tcp_backoff = false;
         scenario.clock.wall_offset_ms_max = 0;
         scenario.clock.drift_ppm_max = 0;
         let skew_ms = run.clock.wall_offset_ms_max.max(WALL_OFFSET_MS_MAX);
