@@ -32,9 +32,13 @@ class Plan:
         return any(step.fault["kind"] == "latency-spike" for step in self.steps)
 
     @property
+    def has_partition(self):
+        return any(step.fault["kind"].startswith(("isolate", "partition")) for step in self.steps)
+
+    @property
     def seeds(self):
-        """The seeds to run. Jitter needs several, because its delays are random."""
-        return [1, 2, 3] if self.has_jitter else [1]
+        """The seeds to run. Jitter is random, and so is the time from a partition's end to the next retransmission."""
+        return [1, 2, 3] if self.has_jitter or self.has_partition else [1]
 
     @property
     def seconds(self):

@@ -127,6 +127,7 @@ def format_scenario(plan, seed):
         phases={"warmup_ms": WARMUP_SECONDS * 1000, "faults_ms": faults_ms, "recovery_ms": 1},
         clock={"wall_offset_ms_max": 0, "drift_ppm_max": 0},
         network={"peers": latency(250), "clients": latency(250), "window_bytes": 65536},
+        tcp_backoff=True,
         disk={"write": latency(20), "sync": latency(1000)},
     )
 
