@@ -36,7 +36,6 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{
     ConnId, DiskOp, DiskRequest, EnsembleId, Event, LinkId, Mono, Now, ServerId, Zxid,
 };
-use gamekeeper_core::members::Configuration;
 use gamekeeper_core::proto::Response;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_core::txn::{Txn, TxnHeader};
@@ -324,8 +323,6 @@ impl Step<'_> {
 pub struct BeforeStep {
     pub role: Role,
     pub applied: Zxid,
-    /// The applied configuration was joint.
-    pub was_joint: bool,
     pub work_max: usize,
 }
 
@@ -334,9 +331,6 @@ impl BeforeStep {
         BeforeStep {
             role: server.role(),
             applied: server.applied(),
-            was_joint: server
-                .applied_configuration()
-                .is_some_and(Configuration::is_joint),
             work_max: server.work_max(),
         }
     }

@@ -26,6 +26,8 @@ const DELAYED_PERMILLE: u64 = 400;
 const DELAY_US: (u64, u64) = (10, 5_000);
 /// Share of the operator's reconfigurations that are interrupted.
 const INTERRUPTED_PERMILLE: u64 = 500;
+/// Share of the other reconfigurations in which the leader's disk is slow.
+const SLOWED_PERMILLE: u64 = 600;
 /// The time in which a configuration entry usually reaches the disk.
 const LOGGED_US: u64 = 20_000;
 
@@ -65,6 +67,7 @@ pub(super) fn generate(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> 
 
 /// Isolates the leader in the middle of some of the operator's reconfigurations, before its peers
 /// receive the entry. Like a feature, this creates a rare situation: an uncommitted configuration.
+/// In most others, the leader's disk is slow, which prolongs each of their phases.
 pub(super) fn interrupt_reconfigurations(
     scenario: &Scenario,
     actions: &[PlannedAction],
@@ -83,7 +86,17 @@ pub(super) fn interrupt_reconfigurations(
     let target = Target::Event(Party::Server);
     let mut plan = Vec::new();
     for (at_ms, may_be_joint) in moments {
-        if scenario.intensity_permille == 0 || !rng.chance(INTERRUPTED_PERMILLE) {
+        if scenario.intensity_permille == 0 {
+            continue;
+        }
+        if !rng.chance(INTERRUPTED_PERMILLE) {
+            if may_be_joint && rng.chance(SLOWED_PERMILLE) {
+                let tick_ms = scenario.settings.timing.tick_ms;
+                let extra_us = tick_ms * rng.range(250, 1000);
+                let slow =
+                    PlannedFault::new(at_ms, 4 * tick_ms, Fault::SlowDisk { target, extra_us });
+                plan.push(slow.with_trigger(Trigger::on(Change::JointConfigurationCreated)));
+            }
             continue;
         }
         let trigger = Trigger::on(if may_be_joint && rng.chance(350) {

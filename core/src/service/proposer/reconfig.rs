@@ -32,9 +32,12 @@ pub enum Draft {
     /// A configuration that adds the request's removed servers as observers, because they
     /// cannot catch up otherwise. The request waits until they have caught up.
     Observers(Configuration),
+    /// None yet. The request waits until this leader has applied the end of the previous
+    /// reconfiguration, which a follower with a faster disk may already have reported.
+    Later,
 }
 
-/// A request that waits after its [`Draft::Observers`]. Other connections are not delayed.
+/// A request that waits after its [`Draft::Observers`] or [`Draft::Later`]. Other connections are not delayed.
 #[derive(Debug)]
 struct Wait {
     returning: Vec<ServerId>,
@@ -52,7 +55,7 @@ pub struct Reconfigs {
     /// See [`Update::Synced`](crate::committed_log::Update::Synced).
     pub synced: BTreeMap<ServerId, Incarnation>,
     pub excluded: BTreeSet<ServerId>,
-    wait: Option<Wait>,
+    waits: Vec<Wait>,
 }
 
 impl Reconfigs {
@@ -61,7 +64,7 @@ impl Reconfigs {
             config,
             synced: BTreeMap::new(),
             excluded: BTreeSet::new(),
-            wait: None,
+            waits: Vec::new(),
         }
     }
 
@@ -81,9 +84,11 @@ impl Reconfigs {
         }
         let current = current.filter(|_| !self.config.is_standalone);
         let current = current.ok_or(ErrorCode::Unimplemented)?;
-        if current.is_joint() || applied.is_some_and(Configuration::is_joint) || self.wait.is_some()
-        {
+        if current.is_joint() || self.waits.iter().any(|wait| !wait.returning.is_empty()) {
             return Err(ErrorCode::ReconfigInProgress);
+        }
+        if applied.is_some_and(Configuration::is_joint) {
+            return Ok(Draft::Later);
         }
         let joint = joint(&self.config, request, current, &self.synced)?;
         let roles = joint.roles();
@@ -99,51 +104,69 @@ impl Reconfigs {
         }
     }
 
-    /// Postpones a request while the removed servers that `draft` adds catch up.
+    /// The removed servers that `draft` adds.
+    pub fn returning(&self, draft: &Configuration) -> Vec<ServerId> {
+        self.excluded
+            .iter()
+            .copied()
+            .filter(|id| draft.member(*id).is_some())
+            .collect()
+    }
+
+    /// Postpones a request while the applied configuration is joint, and while these servers catch up.
     pub fn begin_wait(
         &mut self,
         origin: ServerId,
         request: ForwardedWrite,
-        draft: &Configuration,
+        returning: Vec<ServerId>,
         now: Mono,
     ) {
-        let returning = self.excluded.iter().copied();
-        self.wait = Some(Wait {
-            returning: returning.filter(|id| draft.member(*id).is_some()).collect(),
+        self.waits.push(Wait {
+            returning,
             until: now.plus_ms(WAIT_MS),
             origin,
             writes: vec![request],
         });
     }
 
-    /// Postpones a write if it follows the waiting request on its connection. Returns true if it does.
+    /// Postpones a write if it follows a waiting request on its connection. Returns true if it does.
     pub fn try_postpone(&mut self, origin: ServerId, write: &ForwardedWrite) -> bool {
         let precedes =
             |wait: &&mut Wait| wait.origin == origin && wait.writes[0].id.conn == write.id.conn;
-        let wait = self.wait.as_mut().filter(precedes);
+        let wait = self.waits.iter_mut().find(precedes);
         wait.map(|wait| wait.writes.push(write.clone())).is_some()
     }
 
     /// Drops the postponed requests if their server is one that will resend them.
     pub fn cancel_wait(&mut self, resends: impl Fn(ServerId) -> bool) {
-        self.wait.take_if(|wait| resends(wait.origin));
+        self.waits.retain(|wait| !resends(wait.origin));
     }
 
-    /// Returns the postponed requests to the front of the `backlog` once the servers have caught up or
+    /// Returns the postponed requests to the front of the `backlog` once they need not wait or
     /// the time is over.
-    pub fn review_wait(&mut self, now: Mono, backlog: &mut Backlog) {
+    pub fn review_wait(
+        &mut self,
+        now: Mono,
+        applied: Option<&Configuration>,
+        backlog: &mut Backlog,
+    ) {
         let is_synced = |id: &ServerId| self.synced.contains_key(id);
-        let is_over = |wait: &mut Wait| wait.until <= now || wait.returning.iter().all(is_synced);
-        if let Some(wait) = self.wait.take_if(is_over) {
+        let is_over = |wait: &Wait| {
+            wait.until <= now
+                || !applied.is_some_and(Configuration::is_joint)
+                    && wait.returning.iter().all(is_synced)
+        };
+        while let Some(index) = self.waits.iter().rposition(is_over) {
+            let wait = self.waits.remove(index);
             for write in wait.writes.into_iter().rev() {
                 backlog.push_front((wait.origin, ForwardedRequest::Write(write.into())));
             }
         }
     }
 
-    /// The time at which the wait ends at the latest; `None` if no request waits.
+    /// The time at which the first wait ends at the latest; `None` if no request waits.
     pub fn deadline(&self) -> Option<Mono> {
-        self.wait.as_ref().map(|wait| wait.until)
+        self.waits.first().map(|wait| wait.until)
     }
 }
 

@@ -178,18 +178,12 @@ impl ProcessReconfigs {
         model: &ClusterModel,
     ) -> LeaderState {
         let config = model.process(seen).config();
-        let is_joint = step
-            .server
-            .applied_configuration()
-            .is_some_and(Configuration::is_joint);
         let settled = model.health().learners.settled.iter();
         LeaderState {
             is_enabled: config.zab.file.reconfig_enabled,
             is_standalone: config.zab.file.is_standalone(),
             voters_min: config.service.members.voters_min,
-            is_reconfiguring: step.before.was_joint
-                || is_joint
-                || step.now.mono < self.return_deadline,
+            is_reconfiguring: step.now.mono < self.return_deadline,
             settled: settled
                 .filter(|(_, it)| **it == epoch)
                 .map(|(id, _)| *id)
@@ -273,7 +267,7 @@ struct LeaderState {
     is_enabled: bool,
     is_standalone: bool,
     voters_min: usize,
-    /// A final configuration is not applied yet, or a request may wait for returning servers.
+    /// A request may wait for returning servers.
     is_reconfiguring: bool,
     /// The servers that are healthy and caught up.
     settled: BTreeSet<ServerId>,

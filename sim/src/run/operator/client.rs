@@ -73,14 +73,19 @@ impl Reconfig {
             version,
             ..self.change.request.clone()
         };
-        let reconfig = client
-            .send(Request::Write(WriteRequest::Reconfig(request)))
-            .await?;
+        let request = Request::Write(WriteRequest::Reconfig(request));
+        let reconfig = client.send(request.clone()).await?;
         // A write pipelined directly after the reconfig must not receive the reconfig's reply.
         let write = client.delete("/no-such-node", -1).await;
         self.report(ReconfigProgress::Deleted(write.is_ok()));
         let reply = reconfig.outcome().await;
         self.report(ReconfigProgress::Replied(&reply));
+        // A script may send its next request immediately. This one has an outdated version.
+        if reply.is_ok()
+            && let Ok(repeated) = client.send(request).await
+        {
+            let _rejected = repeated.outcome().await;
+        }
         Ok(match reply {
             Ok((_, Response::GetData { data, .. })) => self.change.is_shown_by(data),
             Ok(_) | Err(_) => false,
