@@ -19,16 +19,17 @@ use tokio::sync::Semaphore;
 
 /// Accepts clients until the driver has ended.
 pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut port: Port<R>) {
-    let mut slots = ClientSlots::default();
+    let mut connections = ClientSlots::of_connections(&shared.config);
+    let mut sockets = ClientSlots::of_sockets(&shared.config);
     let mut limiter = RateLimiter::default();
     let mut overflow = Overflow::new();
     let mut accepted = 0;
     while let Some(Accepted { read, write, addr }) = port.accept().await {
         accepted += 1;
         let conn = ConnId(accepted);
-        let slot = match slots.take(addr.ip(), &shared.config) {
-            Ok(slot) => slot,
-            Err(limit) => {
+        let (connection, socket) = match (connections.take(addr.ip()), sockets.take(addr.ip())) {
+            (Ok(connection), Ok(socket)) => (connection, socket),
+            (Err(limit), _) | (_, Err(limit)) => {
                 limiter.exceeded(shared.runtime.now(), limit, Offender::Address(addr));
                 if limit != Limit::AddressConnections {
                     overflow.add(&shared, conn, addr, read, write);
@@ -36,7 +37,8 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
                 continue;
             }
         };
-        let client = shared.create_client(conn, addr, write, Some(slot.clone()));
+        let slots = Arc::new([connection, socket.clone()]);
+        let client = shared.create_client(conn, addr, write, Some(slots));
         let inbound = client.share_inbound();
         if shared
             .events
@@ -46,7 +48,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
         {
             return;
         }
-        let reader = read_client(shared.clone(), conn, read, inbound, slot);
+        let reader = read_client(shared.clone(), conn, read, inbound, socket);
         shared.runtime.spawn("client", reader);
     }
 }

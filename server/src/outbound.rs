@@ -258,8 +258,8 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         !std::mem::replace(&mut self.is_listed, true)
     }
 
-    /// Writes what the socket accepts. When this is pending, the driver must write again at the
-    /// next wake-up.
+    /// Writes what the socket accepts. When this is pending, the driver must write again once
+    /// `cx` is woken.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = if self.is_gated {
             // `set_gated` lists the connection again.

@@ -1,7 +1,9 @@
 //! Limits on client connections.
 //!
-//! Each connection occupies a slot. The slot is released only when the socket and its buffered
-//! responses are gone, which may be after the state machine has closed the connection.
+//! Each connection occupies a slot. The slot is released only when its buffered responses are
+//! gone, which may be after the state machine has closed the connection. The socket stays open until
+//! the client's close is read, by when the client may have connected again. Sockets therefore have
+//! slots of their own, and twice as many as far as the file descriptors allow.
 //!
 //! The last slots are a reserve for addresses that have few connections, so that a few hosts
 //! cannot lock out all others. No connection is ever evicted.
@@ -33,7 +35,11 @@ fn slots_max(config: &HostConfig) -> usize {
         usize::MAX => CLIENTS_MAX,
         set => set,
     };
-    wanted.min(config.files_max - FILES_RESERVED.min(config.files_max / 2))
+    wanted.min(client_files_max(config))
+}
+
+fn client_files_max(config: &HostConfig) -> usize {
+    config.files_max - FILES_RESERVED.min(config.files_max / 2)
 }
 
 /// The number of slots in the reserve. An operator who lifts the limit per address expects many
@@ -62,8 +68,10 @@ enum Group {
 /// The number of slots of a group, as the references that the table and those slots hold.
 type Counter = Arc<()>;
 
-#[derive(Default)]
 pub(crate) struct ClientSlots {
+    max: usize,
+    reserved: usize,
+    max_per_addr: usize,
     all: Counter,
     groups: BTreeMap<Group, Counter>,
     /// The size of `groups` after its last cleanup.
@@ -81,17 +89,36 @@ fn taken(slots: &Counter) -> usize {
 }
 
 impl ClientSlots {
+    /// Creates the slots of the connections that are served, or still have output.
+    pub(crate) fn of_connections(config: &HostConfig) -> ClientSlots {
+        ClientSlots {
+            max: slots_max(config),
+            reserved: slots_reserved(config),
+            max_per_addr: config.clients_per_addr_max,
+            all: Counter::default(),
+            groups: BTreeMap::new(),
+            groups_kept: 0,
+        }
+    }
+
+    /// Creates the slots of all open sockets.
+    pub(crate) fn of_sockets(config: &HostConfig) -> ClientSlots {
+        let connections = ClientSlots::of_connections(config);
+        ClientSlots {
+            max: connections
+                .max
+                .saturating_mul(2)
+                .min(client_files_max(config)),
+            max_per_addr: connections.max_per_addr.saturating_mul(2),
+            ..connections
+        }
+    }
+
     /// Takes a connection slot for a client at `addr`.
     ///
     /// # Errors
     /// The connection limit that was reached.
-    pub(crate) fn take(
-        &mut self,
-        addr: IpAddr,
-        config: &HostConfig,
-    ) -> Result<Arc<ClientSlot>, Limit> {
-        let max = slots_max(config);
-        let max_per_addr = config.clients_per_addr_max;
+    pub(crate) fn take(&mut self, addr: IpAddr) -> Result<Arc<ClientSlot>, Limit> {
         if self.groups.len() > self.groups_kept + GROUPS_ADDED_MAX {
             self.groups.retain(|_, slots| taken(slots) > 0);
             self.groups_kept = self.groups.len();
@@ -107,9 +134,9 @@ impl ClientSlots {
             Group::Site(site),
         );
         let count = |group| self.groups.get(&group).map_or(0, taken);
-        let free = max.saturating_sub(taken(&self.all));
-        let is_reserve = free <= slots_reserved(config);
-        if count(addr) >= max_per_addr {
+        let free = self.max.saturating_sub(taken(&self.all));
+        let is_reserve = free <= self.reserved;
+        if count(addr) >= self.max_per_addr {
             return Err(Limit::AddressConnections);
         }
         if free == 0 {
@@ -144,17 +171,17 @@ mod tests {
         per_addr_max: usize,
         other: &str,
     ) -> bool {
-        let mut slots = ClientSlots::default();
         let mut config = config();
         config.clients_max = 300;
         config.clients_per_addr_max = per_addr_max;
+        let mut slots = ClientSlots::of_connections(&config);
         let mut held = Vec::new();
         for addr in greedy {
-            held.extend(std::iter::from_fn(|| slots.take(addr, &config).ok()));
+            held.extend(std::iter::from_fn(|| slots.take(addr).ok()));
         }
         assert!(held.len() >= 225, "only a quarter is reserved");
         let other = other.parse().expect("an address");
-        let taken = [(); 2].map(|()| slots.take(other, &config));
+        let taken = [(); 2].map(|()| slots.take(other));
         taken.iter().all(Result::is_ok)
     }
 
@@ -179,11 +206,11 @@ mod tests {
             (65_536, usize::MAX, 16_128, true),
             (65_536, 20_000, 20_000, false),
         ] {
-            let mut slots = ClientSlots::default();
             let mut config = config();
             config.files_max = files_max;
             config.clients_max = clients_max;
-            let mut take = |last| slots.take([10, 0, 0, last].into(), &config).ok();
+            let mut slots = ClientSlots::of_connections(&config);
+            let mut take = |last| slots.take([10, 0, 0, last].into()).ok();
             let held: Vec<_> = std::iter::from_fn(|| take(1)).collect();
             assert_eq!((held.len(), take(2).is_some()), (expected, admits_other));
         }

@@ -22,6 +22,7 @@
 //! * The state machine receives no frame from a paused client, only its pings.
 
 mod clients;
+mod full_sockets;
 mod outputs;
 
 use crate::clients::{ClientEvent, Clients};
@@ -34,6 +35,7 @@ use crate::peers::read_ahead::ReadControl;
 use crate::peers::{LinkEvent, Shared};
 use crate::wire::take_peer_frame;
 use bytes::Bytes;
+use full_sockets::FullSockets;
 use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, earlier};
 use gamekeeper_core::members::Member;
@@ -143,8 +145,9 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     pub(crate) wants_client_port: bool,
     /// Connections for which output was buffered in this round.
     staged: Vec<SocketId>,
-    /// Connections whose socket was full.
+    /// Connections whose socket was full. A client that stays so moves to `full_sockets`.
     blocked: Vec<SocketId>,
+    full_sockets: FullSockets,
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     link_priority: Option<LinkPriority>,
@@ -196,6 +199,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             wants_client_port: false,
             staged: Vec::new(),
             blocked: Vec::new(),
+            full_sockets: FullSockets::default(),
             link_events_taken: 0,
             link_priority: None,
             reports: Vec::new(),

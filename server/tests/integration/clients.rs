@@ -346,6 +346,25 @@ async fn connections_per_address_are_limited() {
 }
 
 #[tokio::test]
+async fn sockets_that_await_their_close_have_a_limit_of_their_own() {
+    let mut server = Server::with(|config| {
+        config.clients_per_addr_max = 2;
+        config.half_closed_ms_max = 3_600_000;
+    })
+    .await;
+    let mut unclosed = Vec::new();
+    for conn in 1..=4 {
+        let mut client = server.client(conn).await;
+        client.send_text("close").await;
+        client.expect_text("bye").await;
+        client.expect_closed().await;
+        unclosed.push(client);
+    }
+    let mut fifth = TestConnection::connect(server.client_addr).await;
+    fifth.expect_closed().await;
+}
+
+#[tokio::test]
 async fn half_closed_client_keeps_its_slot_until_it_has_read_all_responses() {
     let mut server = Server::with(|config| {
         config.clients_per_addr_max = 2;
