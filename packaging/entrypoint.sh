@@ -8,8 +8,10 @@ fail() { echo "gamekeeper: $*" >&2; exit 2; }
 has_own_data() { [ -n "$(ls -A "$1/gamekeeper" 2> /dev/null)" ]; }
 has_data() { has_own_data "$1" || [ -e "$1/version-2" ]; }
 has_settings() { [ -e "$1/zoo.cfg" ] || [ -e "$1/java.env" ] || [ -e "$1/zookeeper-env.sh" ]; }
-# KEY: prints the value in the configuration file.
-configured() { sed -nE "s/^\s*$1[=:[:space:]]+(.*\S).*/\1/p" "$cfg" | tail -n 1; }
+# KEY: prints the value in the configuration file, which need not be written yet.
+configured() { configuration | sed -nE "s/^\s*$1[=:[:space:]]+(.*\S).*/\1/p" | tail -n 1; }
+configuration() { if is_generated; then each_setting setting; else cat "$cfg" 2> /dev/null || :; fi; }
+is_generated() { [ "$cfg" = "$data/generated/zoo.cfg" ] || ! [[ -e $cfg || -L $cfg ]]; }
 
 # Chooses the directories. Those of a host installation are used if they are mounted.
 locate() {
@@ -65,7 +67,7 @@ unless_default() { [ "$2" = "$3" ] || setting "$1" "$2"; }
 # Writes zoo.cfg and myid, unless they exist.
 prepare() {
   mkdir -p "$data"
-  if [ "$cfg" = "$data/generated/zoo.cfg" ] || ! [[ -e $cfg || -L $cfg ]]; then
+  if is_generated; then
     [ "$cfg" = "$conf/zoo.cfg" ] || warn "$conf has no zoo.cfg and is not writable, so the variables go to $cfg"
     mkdir -p "${cfg%/*}" ${log:+"$log"}
     # An incomplete file must not count as the operator's at the next start.
@@ -82,6 +84,128 @@ prepare() {
     echo "${ZOO_MY_ID:-$listed}" > "$data/myid"
     sync "$data/myid"
   fi
+}
+
+# DIRECTORY: prints the mount point that holds it, unless that is the image or an anonymous volume. Docker
+# creates such volumes for /data and /datalog, and a new container gets new ones.
+volume_of() {
+  local path root point deepest='' volume=''
+  path=$(realpath -m "$1")
+  while read -r _ _ _ root point _; do
+    if [[ $path/ == "$point"/* && ${#point} -ge ${#deepest} ]]; then
+      deepest=$point
+      volume=$point
+      [[ ! $root =~ /[0-9a-f]{64}/_data$|/volumes/[0-9a-f]{64}$ ]] || volume=
+    fi
+  done < /proc/self/mountinfo
+  echo "$volume"
+}
+
+# Fails if a volume is meant for ZooKeeper's data, but the server's writes would end with the container.
+check_volumes() {
+  local used used_log data_volume log_volume point ignored=()
+  # Where ZooKeeper, and the images of Bitnami, Confluent, Debezium and others, keep their data.
+  local paths='/version-2$|^/bitnami$|^(/bitnami|/opt|/opt/bitnami|/tmp|/var|/var/lib)?/zookeeper[-.0-9]*(/data|/datalog|/txns)?$'
+  paths+='|^/var/lib/zookeeper/log$'
+  used=$(configured dataDir)
+  used_log=$(configured dataLogDir)
+  [ -n "$used" ] || return 0
+  data_volume=$(volume_of "$used/gamekeeper")
+  log_volume=$(volume_of "${used_log:-$used}/gamekeeper")
+  [[ -z $data_volume || -z $log_volume ]] || return 0
+  while read -r _ _ _ _ point _; do
+    if [[ $point =~ $paths && $point != "$data_volume" && $point != "$log_volume" && -n $(volume_of "$point") ]]; then
+      ignored+=("$point")
+    fi
+  done < /proc/self/mountinfo
+  [ ${#ignored[@]} != 0 ] || return 0
+  explain_volumes "$used" "$used_log" "${ignored[@]}" >&2
+  fail "the server would not write to the volume at ${ignored[*]}, so a new container would lose its data: see the lines above"
+}
+
+# DATA_DIR DATA_LOG_DIR IGNORED_VOLUME…: prints the remedy.
+explain_volumes() {
+  local dirs=("$1") unmounted=() unsaved=() dir snapshot txnlog
+  [[ -z $2 || $2 == "$1" ]] || dirs+=("$2")
+  shift 2
+  for dir in "${dirs[@]}"; do
+    [ -z "$(volume_of "$dir/gamekeeper")" ] || continue
+    unmounted+=("$dir")
+    if has_own_data "$dir" || [[ -e $dir/version-2 && -z $(volume_of "$dir/version-2") ]]; then unsaved+=("$dir"); fi
+  done
+  if [ ${#unsaved[@]} != 0 ]; then
+    echo "This container holds data. Save it before you remove the container:"
+    for dir in "${unsaved[@]}"; do echo "  docker cp -a CONTAINER:$dir/. ./$(uname -n)${dir//\//-}"; done
+  elif [[ $1 != */version-2 ]]; then
+    snapshot=$(find "$@" "${dirs[0]}" -maxdepth 5 -path '*/version-2/snapshot.*' -print -quit 2> /dev/null || :)
+    txnlog=$(find "$@" "${dirs[-1]}" -maxdepth 5 -path '*/version-2/log.*' -print -quit 2> /dev/null || :)
+    snapshot=${snapshot:-$1}
+    txnlog=${txnlog:-${2:-$1}}
+    echo "Set these variables, or dataDir and dataLogDir if ZOO_CFG_EXTRA or your zoo.cfg has them:"
+    [ "${unmounted[0]}" != "${dirs[0]}" ] || echo "  ZOO_DATA_DIR: ${snapshot%/version-2/*}"
+    [ "${unmounted[-1]}" != "${dirs[-1]}" ] || echo "  ZOO_DATA_LOG_DIR: ${txnlog%/version-2/*}"
+    return
+  fi
+  echo "Keep the service's volumes, and add:"
+  for dir in "${unmounted[@]}"; do echo "  - ./$(uname -n)${dir//\//-}:$dir"; done
+}
+
+# NAME: prints the number of members in a variable of another image.
+count_members() {
+  local entries
+  case $1=${!1} in
+    ZOO_SERVERS=*server.*=*) echo 0 ;;
+    SERVER_COUNT=[2-9] | ZK_REPLICAS=[2-9] | ZK_SERVERS=[2-9] | ZOOKEEPER_NODE_COUNT=[2-9]) echo "${!1}" ;;
+    ZOOKEEPER_SERVER_[0-9]* | ZK_SERVER_[0-9]* | ADDITIONAL_ZOOKEEPER_[0-9]*)
+      env | grep -cE "^${1%%[0-9]*}[0-9]+=.*:[0-9]+:[0-9]" || :
+      ;;
+    ZOOKEEPER_SERVERS=* | ZOO_SERVERS=* | ZK_SERVERS=* | ZK_ENSEMBLE=* | SERVERS=*)
+      entries=$(tr -s ',; ' '\n' <<< "${!1}")
+      # Among entries with two ports, the others are client addresses.
+      { grep -E ':[0-9]+:[0-9]+($|:)' <<< "$entries" || grep . <<< "$entries"; } | wc -l
+      ;;
+    *) echo 0 ;;
+  esac
+}
+
+# Fails if the variables of another image describe an ensemble, but the server would run alone.
+check_members() {
+  local dynamic name
+  dynamic=$(configured dynamicConfigFile)
+  [ "$({ configuration; echo; cat "${dynamic:-/dev/null}"; } | grep -cE '^\s*(zookeeper\.)?server\.[0-9]')" -le 1 ] || return 0
+  for name in "${!ZOO_SERVER@}" "${!ZOOKEEPER_@}" "${!ZK_@}" "${!SERVER@}" "${!ADDITIONAL_@}"; do
+    [ "$(count_members "$name")" -gt 1 ] || continue
+    [ ! -e "$data/myid" ] || warn "$data/myid overrides ZOO_MY_ID, and servers that ran alone have different data:" \
+      "save each with \`gamekeeper export\`, and start the ensemble with empty volumes"
+    fail "$name lists several members, as for another image, so each would run alone and grant the same locks:" \
+      "set each server's ZOO_MY_ID and ZOO_SERVERS='server.1=HOST1:2888:3888;2181 server.2=HOST2:2888:3888;2181 …'," \
+      "or list the members in your zoo.cfg"
+  done
+}
+
+# COMMAND…: if the command starts a server, runs the checks that must precede every change.
+check_start() {
+  local cfg=$cfg ZOOCFGDIR=$ZOOCFGDIR action file word
+  case ${1##*/} in
+    zkServer.sh)
+      parse_server_arguments "${@:2}"
+      [ "$action" = start-foreground ] || return 0
+      ;;
+    gamekeeper)
+      [[ ! ${2:-} =~ ^([a-z][a-z-]*|-h|--help|-V|--version)$ ]] || return 0
+      for word in "${@:2}"; do [ ! -f "$word" ] || cfg=$word; done
+      ;;
+    sh | bash)
+      # A longer script may still write the configuration. zkServer.sh then runs the checks.
+      [[ ${*:2} =~ ^-e?c\ +(exec\ +)?([[:alnum:]/._\ -]+)$ ]] || return 0
+      # shellcheck disable=SC2086 # The script is a list of plain words.
+      check_start ${BASH_REMATCH[2]}
+      return
+      ;;
+    *) return 0 ;;
+  esac
+  check_volumes
+  check_members
 }
 
 # Fails if the server would ignore data, or a volume that is meant for its data.
@@ -142,14 +266,19 @@ properties() {
 }
 
 # The arguments are those of zkServer.sh: [--config DIR] COMMAND [FILE].
-server() {
+parse_server_arguments() {
   if [ "${1:-}" = --config ]; then
     ZOOCFGDIR=${2:?--config needs a directory} cfg=$2/zoo.cfg
     shift 2
   fi
-  local file=${2:-${ZOOCFG:-}}
+  action=${1:-}
+  file=${2:-${ZOOCFG:-}}
   case $file in */*) cfg=$file ;; ?*) cfg=$ZOOCFGDIR/$file ;; esac
-  case ${1:-} in
+}
+
+server() {
+  parse_server_arguments "$@"
+  case $action in
     start-foreground)
       [ -e "$cfg" ] || fail "${file:-$ZOOCFGDIR/zoo.cfg} is missing: mount it, or write it in the entrypoint"
       check_settings
@@ -163,7 +292,7 @@ server() {
         <(properties {SERVER_,CLIENT_,}JVMFLAGS; echo zookeeper.client.secure=true)
       ;;
     version) exec gamekeeper --version ;;
-    *) fail "zkServer.sh ${1:-}: use start-foreground, status or version, and let the container engine stop the server" ;;
+    *) fail "zkServer.sh $action: use start-foreground, status or version, and let the container engine stop the server" ;;
   esac
 }
 
@@ -174,8 +303,12 @@ shell() {
 
 locate
 [ "${0##*/}" != zkCli.sh ] || shell "$@"
-[ "${0##*/}" != zkServer.sh ] || server "$@"
+if [ "${0##*/}" = zkServer.sh ]; then
+  check_start zkServer.sh "$@"
+  server "$@"
+fi
 [ $# != 0 ] || set -- zkServer.sh start-foreground
+check_start "$@"
 if [[ $1 == zkServer.sh && $EUID == 0 ]]; then
   mkdir -p "$data" ${log:+"$log"}
   find -H "$data" ${log:+"$log"} ! -user zookeeper -exec chown --no-dereference zookeeper {} +

@@ -27,6 +27,7 @@ fn entrypoint(dir: &Path) -> Command {
     let script = script.replace("has_settings /conf", "false");
     let script = script.replace("=/var/lib/gamekeeper", "=/none/b");
     let script = script.replace(" in /data /datalog ", " in ");
+    let script = script.replace("/proc/self/mountinfo", r#"<(echo "${MOUNTS:-}")"#);
     fs::write(dir.join("start"), script).expect("writes");
     let binaries = Path::new(BINARY).with_file_name("");
     let mut command = Command::new("bash");
@@ -73,6 +74,56 @@ fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
         );
         assert_eq!(lines, expected);
     }
+}
+
+/// Returns the entrypoint's error if it stops before it has written anything. The server itself never
+/// starts, because of an unknown option.
+fn rejection(name: &str, value: &str) -> Option<String> {
+    let dir = temp_dir();
+    let value = value.replace("DATA", &dir.path().to_string_lossy());
+    let output = entrypoint(dir.path())
+        .args(["gamekeeper", "--unknown"])
+        .env(name, value)
+        .output()
+        .expect("runs");
+    let is_unchanged = dir.path().read_dir().expect("lists").count() == 1;
+    is_unchanged.then(|| String::from_utf8_lossy(&output.stderr).into())
+}
+
+#[test]
+fn a_data_volume_that_the_server_would_ignore_stops_it() {
+    let anonymous = format!("1 1 0:0 /volumes/{:064}/_data DATA rw", 0);
+    let named = "1 1 0:0 /volumes/data/_data DATA rw";
+    assert_eq!(rejection("MOUNTS", &anonymous), None);
+    for path in [
+        "DATA/version-2",
+        "/bitnami/zookeeper",
+        "/var/lib/zookeeper/data",
+    ] {
+        let beside = |own: &str| rejection("MOUNTS", &format!("{own}\n2 1 0:0 /old {path} rw"));
+        assert!(
+            beside(&anonymous)
+                .expect(path)
+                .contains("would not write to the volume")
+        );
+        assert_eq!(beside(named), None);
+    }
+}
+
+#[test]
+fn the_members_of_another_image_stop_a_standalone_server() {
+    for (name, value) in [
+        ("ZOOKEEPER_SERVERS", "a:1:2;b:1:2"),
+        ("ZOO_SERVERS", "a:1:2,b:1:2"),
+        ("SERVER_COUNT", "3"),
+    ] {
+        assert!(
+            rejection(name, value)
+                .expect(name)
+                .contains("several members")
+        );
+    }
+    assert_eq!(rejection("ZOOKEEPER_SERVERS", "a:1:2;2181"), None);
 }
 
 #[test]
