@@ -26,6 +26,10 @@ pub fn rewrite(
 ) -> io::Result<()> {
     let found = ZooCfg::read(path, &mut Diagnostics::default()).map_err(io::Error::other)?;
     if found.members() != *expected {
+        // The operator may have made the change, or an attempt that failed only in its last sync.
+        if found.members() == *members {
+            return File::open(fs::canonicalize(path)?.with_file_name(""))?.sync_all();
+        }
         return Err(io::Error::other(
             "its server lines were edited after this server started",
         ));

@@ -39,6 +39,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::block_in_place;
+use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 use tracing_subscriber::layer::SubscriberExt;
@@ -56,6 +57,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Maximum number of operator queries that wait for the server's event loop.
 const QUERIES_MAX: usize = 16;
+
+const REWRITE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// After this long without a leader, the server assumes that its peers have not been started yet.
 const ELECTION_TIME_USUAL: Duration = Duration::from_secs(3);
@@ -610,7 +613,14 @@ async fn rewrite_files(
     queries: mpsc::Sender<Query>,
 ) {
     let mut listed = cfg.members();
-    while wanted.changed().await.is_ok() {
+    let mut last_error = None;
+    loop {
+        match timeout(REWRITE_RETRY_INTERVAL, wanted.changed()).await {
+            Ok(Ok(())) => last_error = None,
+            Ok(Err(_)) => return,
+            Err(_) if last_error.is_none() => continue,
+            Err(_) => {}
+        }
         let latest = wanted.borrow_and_update().clone();
         let (Some(path), Some((members, version))) = (&cfg.path, latest) else {
             continue;
@@ -625,11 +635,17 @@ async fn rewrite_files(
         match block_in_place(rewrite) {
             Ok(()) => {
                 info!(%file, %version, "rewrote the server lines");
+                last_error = None;
                 listed.clone_from(&members);
                 let reported = queries.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
                 let _stopped = reported.await;
             }
-            Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
+            Err(error) => {
+                if last_error != Some(error.kind()) {
+                    warn!(%file, %version, %error, "cannot rewrite the server lines; retrying");
+                }
+                last_error = Some(error.kind());
+            }
         }
     }
 }

@@ -79,7 +79,6 @@ fn read_only_files_cause_a_persistent_warning_and_the_ensemble_survives_a_restar
     assert_eq!(all[2].read("conf/zoo.cfg"), original);
 
     set_modes(0o755, 0o644);
-    all[2].restart();
     all[2].wait_rewritten(&lines(&all[2..]));
     all[2].wait_healthy();
 }
