@@ -11,12 +11,15 @@ import pathlib
 import re
 import struct
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from kazoo.client import KazooClient
 
 from . import wire
+from .ensemble import ADMIN
+from .maintenance import SETTINGS, SUPER
 from .slow_fsync import SlowFsync
 from .wire import BATCH, CREATE, PING, Session, error_of, read
 
@@ -36,7 +39,7 @@ WRITE_LARGE = wire.set_data("/large", LARGE)
 SESSION_MS = 3_600_000
 
 
-def create_cgroup(cleanup, name):
+def create_cgroup(cleanup, name, limit_bytes):
     """Returns the directory of a new cgroup with the memory limit."""
     if own := re.search(":memory:/(.*)", pathlib.Path("/proc/self/cgroup").read_text()):
         # A container sees its own cgroup at the root.
@@ -48,15 +51,15 @@ def create_cgroup(cleanup, name):
     group.mkdir()
     cleanup.callback(group.rmdir)
     assert (group / limit).exists(), f"{parent} does not delegate the memory controller: run Docker with --cgroupns=host"
-    (group / limit).write_text(str(LIMIT_BYTES))
+    (group / limit).write_text(str(limit_bytes))
     if (group / swap).exists():
         (group / swap).write_text("0")
     return group
 
 
-def start_confined(cleanup, server, prefix=()):
+def start_confined(cleanup, server, prefix=(), limit_bytes=LIMIT_BYTES):
     """Starts a server in a new cgroup. `cleanup` kills the server, and then removes the cgroup."""
-    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server.id}")
+    group = create_cgroup(cleanup, f"gamekeeper-{os.getpid()}-{server.id}", limit_bytes)
     cleanup.enter_context(server.start(["sh", "-c", 'echo $$ > "$0" && exec "$@"', group / "cgroup.procs", *prefix]))
 
 
@@ -101,6 +104,37 @@ def test_pipelined_large_writes_stay_within_the_limit(ensemble, targets):
             client = connect(cleanup, server)
             assert sum(client.exists(path).version for path in paths) >= succeeded
         check_memory(servers)
+
+
+def download_snapshot(server):
+    url = f"http://127.0.0.1:{ADMIN + server.id}/commands/snapshot"
+    with urllib.request.urlopen(urllib.request.Request(url, headers={"Authorization": f"digest {SUPER}"})) as response:
+        assert len(response.read()) == int(response.headers["snapshot_size"])
+
+
+@pytest.mark.parametrize(("znodes", "value_bytes"), [(1_000_000, 0), (2_000, 100_000)], ids=["small", "large"])
+def test_the_sizing_rule_covers_a_received_snapshot_and_backups(ensemble, znodes, value_bytes):
+    leader, observer = ensemble.create(1, 1, [*SETTINGS, "tickTime=2000", "standaloneEnabled=false"])
+    ensemble.start()
+    session = Session(observer)
+    paths = [f"/tree/item-{number:010}" for number in range(znodes)]
+    session.populate(paths)
+    if value_bytes:
+        session.call_each([wire.set_data(path, bytes(value_bytes)) for path in paths], window=10)
+    # The rule of docs/operating/sizing.md.
+    limit_bytes = int(LIMIT_BYTES + 600 * leader.metric("znode_count") + 6 * leader.metric("approximate_data_size"))
+    print("limit, MiB:", limit_bytes >> 20)
+    observer.stop()
+    # These writes exceed the leader's history.
+    Session(leader).call_each([wire.set_data(paths[0], LARGE)] * 100)
+    snapshots = leader.metric("snap_count")
+    with contextlib.ExitStack() as cleanup:
+        start_confined(cleanup, observer, limit_bytes=limit_bytes)
+        observer.wait_until_ready()
+        assert leader.metric("snap_count") > snapshots
+        for _ in range(3):
+            download_snapshot(observer)
+        check_memory([observer], limit_bytes * 7 // 8)
 
 
 @pytest.fixture

@@ -93,7 +93,10 @@ impl DirectoryLock {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
         for dir in [Some(dir), log_dir].into_iter().flatten() {
-            create_dir_durably(dir)?;
+            create_dir_durably(dir).map_err(|error| {
+                let problem = format!("cannot create {}: {error}", dir.display());
+                io::Error::new(error.kind(), problem)
+            })?;
             locks.push(lock(dir)?);
             file_system::check(dir)?;
             if let Err(error) = restrict_to_owner(dir) {
@@ -152,6 +155,11 @@ impl TokioDisk {
         let lock = DirectoryLock::acquire(dir, log_dir)?;
         let claim = Claim::for_import(dir, log_dir.unwrap_or(dir))?;
         TokioDisk::start(dir, log_dir, Ownership::new(lock, claim))
+    }
+
+    /// The path of a file, which is in the data directory or beside the log.
+    pub fn path_of(&self, name: &str) -> PathBuf {
+        self.directory.path_of(name)
     }
 
     /// True if an import into this data directory has begun and not finished.

@@ -15,12 +15,14 @@
 //! disk.
 
 mod control;
+mod download;
 mod feature_level;
 
 use crate::certificates::Certificates;
 use crate::listing::{CHUNK_BYTES, Listing};
 use crate::{admin_commands, metrics};
 use bytes::Bytes;
+use download::BodyWriter;
 use gamekeeper_config::{Commands, HttpPort, ZooCfg};
 use gamekeeper_core::base::{Input, Now};
 use gamekeeper_core::replication::log::StoreConfig;
@@ -33,7 +35,7 @@ use gamekeeper_tokio::tls::{Connection, Tls};
 use gamekeeper_tokio::{Encryption, ListeningSocket};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -44,7 +46,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -86,8 +88,8 @@ pub struct Admin {
     pub obstacle: watch::Sender<Option<String>>,
 }
 
-/// Holds the permit of the snapshot that a connection downloads.
-type Download = Arc<OnceLock<OwnedSemaphorePermit>>;
+/// The permit of the snapshot that a connection downloads, for as long as that download runs.
+type Download = Arc<OnceLock<Weak<OwnedSemaphorePermit>>>;
 
 /// A response whose only header is its content type.
 struct Page {
@@ -98,7 +100,7 @@ struct Page {
 
 type Content = Either<Full<Bytes>, Chunks>;
 
-/// A body of unknown length. An error aborts the connection, so that the client can tell that the
+/// A body that is produced on demand. An error aborts the connection, so that the client can tell that the
 /// response is incomplete.
 struct Chunks(mpsc::Receiver<Result<Frame<Bytes>, &'static str>>);
 
@@ -154,9 +156,15 @@ impl Admin {
                     sleep(Duration::from_millis(50)).await;
                     continue;
                 };
-                open.retain(|(task, download)| !task.is_finished() && download.get().is_none());
+                open.retain(|(task, _)| !task.is_finished());
+                let is_evictable = |(_, download): &(AbortHandle, Download)| {
+                    download
+                        .get()
+                        .is_none_or(|permit| permit.strong_count() == 0)
+                };
                 if open.len() == CONNECTIONS_MAX
-                    && let Some((oldest, _)) = open.pop_front()
+                    && let Some(index) = open.iter().position(is_evictable)
+                    && let Some((oldest, _)) = open.remove(index)
                 {
                     oldest.abort();
                 }
@@ -207,6 +215,7 @@ impl Admin {
         let mut http = http1::Builder::new();
         let served = http
             .keep_alive(false)
+            .half_close(true)
             .max_buf_size(BUFFER_BYTES_MAX)
             .timer(TokioTimer::new())
             .header_read_timeout(REQUEST_TIME_MAX)
@@ -355,34 +364,30 @@ impl Admin {
             let why = "another snapshot is in progress: retry later";
             return rejected(StatusCode::TOO_MANY_REQUESTS, why);
         };
-        let _first = download.set(permit);
+        let permit = Arc::new(permit);
+        let _first = download.set(Arc::downgrade(&permit));
         let cfg = Arc::clone(&self.cfg);
         let store = self.store;
         let runtime = Handle::current();
         let ready = self.ask(|server, now| (server.readiness(now), None));
         let is_ready = ready.await.ok_or_else(not_responding)?.is_ok();
-        let until_done = Arc::clone(download);
-        let taken = spawn_blocking(move || {
-            let _permit = until_done;
-            runtime.block_on(data::snapshot(&cfg, store))
-        });
-        match taken.await {
-            Ok(Ok(taken)) => {
-                let mut response = Response::builder()
-                    .header(CONTENT_TYPE, "application/octet-stream")
-                    .header("last_zxid", taken.zxid.to_string())
-                    .header("snapshot_size", taken.bytes.len());
-                if !is_ready {
-                    let warning = data::describe_staleness(taken.time_ms);
-                    response = response.header("snapshot_warning", warning);
-                }
-                Ok(response
-                    .body(whole(taken.bytes))
-                    .expect("the headers are valid"))
+        let (writer, body) = BodyWriter::new();
+        let (respond, response) = oneshot::channel();
+        // One thread builds the tree and frees it, so that the allocator can release that memory.
+        spawn_blocking(move || {
+            let taken = runtime.block_on(data::snapshot(&cfg, store));
+            let response = match &taken {
+                Ok(taken) => Ok(snapshot_response(taken, is_ready, body)),
+                Err(error) => Err(text(StatusCode::INTERNAL_SERVER_ERROR, error)),
+            };
+            if respond.send(response).is_ok()
+                && let Ok(taken) = taken
+                && let Err(error) = writer.send(taken, permit)
+            {
+                tracing::warn!(addr = %client, %error, "a snapshot download is incomplete");
             }
-            Ok(Err(error)) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error),
-            Err(error) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-        }
+        });
+        response.await.map_err(|_| not_responding())?
     }
 
     async fn command(&self, name: String) -> Page {
@@ -456,6 +461,21 @@ impl Admin {
         };
         timeout(RESPONSE_TIMEOUT, asked).await.ok()?
     }
+}
+
+fn snapshot_response(taken: &data::Download, is_ready: bool, body: Chunks) -> Response<Content> {
+    // The length lets a client detect a truncated download, even with HTTP/1.0.
+    let mut response = Response::builder()
+        .header(CONTENT_TYPE, "application/octet-stream")
+        .header(CONTENT_LENGTH, taken.bytes)
+        .header("last_zxid", taken.zxid.to_string())
+        .header("snapshot_size", taken.bytes);
+    if !is_ready {
+        response = response.header("snapshot_warning", data::describe_staleness(taken.time_ms));
+    }
+    response
+        .body(Either::Right(body))
+        .expect("the headers are valid")
 }
 
 /// Loads the port's TLS keystore and truststore, if it uses TLS.

@@ -13,7 +13,7 @@ use gamekeeper_core::replication::log::{
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::iter;
@@ -100,8 +100,16 @@ impl StoreDirs {
 
     /// True if there is a log segment or a snapshot.
     pub fn has_data(&self) -> bool {
-        let is_data = |name: &String| name.starts_with("log.") || name.starts_with("snap.");
-        self.files().keys().any(is_data)
+        !self.dirs_with_data().is_empty()
+    }
+
+    /// The directories that contain a log or a snapshot.
+    pub(super) fn dirs_with_data(&self) -> BTreeSet<PathBuf> {
+        self.files()
+            .iter()
+            .filter(|(name, _)| name.starts_with("log.") || name.starts_with("snap."))
+            .filter_map(|(_, path)| Some(path.parent()?.into()))
+            .collect()
     }
 
     /// Checks that every file that recovery needs is present.
@@ -116,7 +124,7 @@ impl StoreDirs {
     pub fn check_formats(&self) -> Result<(), String> {
         for (name, path) in &self.files() {
             check_format(name, &read_start(path, HEADERS_BYTES_MAX))
-                .map_err(|error| at(&self.dir, explain_format(error)))?;
+                .map_err(|error| at(path.parent().unwrap_or(&self.dir), explain_format(error)))?;
         }
         Ok(())
     }

@@ -68,15 +68,8 @@ pub async fn export(
             format!("log.{:x}", zxid.0),
             zookeeper::log_ending_at(zxid, data.time_ms),
         ),
-        // The first ZooKeeper leader to start from the export writes a snapshot named after its
-        // last zxid, and overwrites any file of that name in place. Name the exported snapshot
-        // after the previous zxid, so that it survives a crash during that write.
-        (
-            format!("snapshot.{:x}", zxid.0.saturating_sub(1)),
-            zookeeper::snapshot_of(&data.database),
-        ),
     ];
-    write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
+    write_dir(&dir, &files, &data.database).map_err(|error| at(&dir, error))?;
     let nodes = data.database.tree().node_count();
     let sessions = data.database.sessions().len();
     let dir = dir.display();
@@ -208,8 +201,8 @@ pub fn check_exclusive(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Creates a directory with these files. It appears atomically, once all of them are durable.
-fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
+/// Creates a directory with these files and a snapshot. It appears atomically, once all of them are durable.
+fn write_dir(dir: &Path, files: &[(String, Bytes)], database: &Database) -> io::Result<()> {
     let parent = dir.parent().expect("the directory has a parent");
     let new = TempDir::create(parent, EXPORT_COPY)?;
     for (name, bytes) in files {
@@ -217,6 +210,13 @@ fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
         file.write_all(bytes)?;
         file.sync_all()?;
     }
+    // The first ZooKeeper leader to start from the export writes a snapshot named after its
+    // last zxid, and overwrites any file of that name in place. Name the exported snapshot
+    // after the previous zxid, so that it survives a crash during that write.
+    let name = format!("snapshot.{:x}", database.last_zxid().0.saturating_sub(1));
+    let mut snapshot = File::create_new(new.path().join(name))?;
+    zookeeper::write_snapshot(database, &mut snapshot)?;
+    snapshot.sync_all()?;
     File::open(new.path())?.sync_all()?;
     fs::rename(new.path(), dir)?;
     File::open(parent)?.sync_all()
@@ -226,7 +226,15 @@ fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
 pub struct Download {
     pub zxid: Zxid,
     pub time_ms: i64,
-    pub bytes: Bytes,
+    /// The length of the snapshot.
+    pub bytes: u64,
+    database: Database,
+}
+
+impl Download {
+    pub fn write_to(&self, file: &mut dyn Write) -> io::Result<()> {
+        zookeeper::write_snapshot(&self.database, file).map(drop)
+    }
 }
 
 /// Takes a snapshot. The server may be running.
@@ -252,6 +260,8 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, Str
     Ok(Download {
         zxid,
         time_ms: data.time_ms,
-        bytes: zookeeper::snapshot_of(&data.database),
+        bytes: zookeeper::write_snapshot(&data.database, &mut io::sink())
+            .expect("a sink accepts every write"),
+        database: data.database,
     })
 }

@@ -15,7 +15,7 @@ mod zookeeper;
 
 pub use copy::StoreDirs;
 pub use dump::dump;
-pub use export::{describe_staleness, export, snapshot};
+pub use export::{Download, describe_staleness, export, snapshot};
 pub use store::ServerData;
 pub use until::Until;
 
@@ -181,8 +181,13 @@ pub async fn import(
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
-        let hint = "move it away to replace it";
-        return Err(format!("{} already contains data: {hint}", dir.display()));
+        let occupied = StoreDirs::of(cfg).dirs_with_data().into_iter().map(|dir| {
+            format!(
+                "{} already contains data: move it away to replace it",
+                dir.display()
+            )
+        });
+        return Err(Vec::from_iter(occupied).join("; "));
     }
     let Imported {
         mut database,
@@ -224,7 +229,14 @@ pub async fn import(
     origin.is_manual = purpose != Purpose::Takeover;
     let disk = disk.and_then(|disk| origin::write(&dir, &origin).map(|()| disk));
     // The default record is that of a server that has never been in an ensemble.
-    let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
+    let written = store::write(
+        &StoreDirs::of(cfg),
+        disk,
+        config,
+        database,
+        EpochRecord::default(),
+    )
+    .await;
     written.map_err(|error| {
         format!("{error}. The import failed; fix the cause and repeat the command")
     })?;
@@ -327,7 +339,7 @@ pub async fn replace(
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     let disk = TokioDisk::open(&dir, log_dir.as_deref());
-    store::write(&dir, disk, config, database, record).await
+    store::write(&StoreDirs::of(cfg), disk, config, database, record).await
 }
 
 /// Locks the directory of a stopped server and reads a copy of it, up to the first corrupt record.

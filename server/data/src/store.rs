@@ -1,8 +1,8 @@
 //! Reads and writes the data directory of a server that is not running.
 
-use super::{ReadOptions, Until};
+use super::{ReadOptions, StoreDirs, Until};
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Epoch, Incarnation, Mono, Zxid};
+use gamekeeper_core::base::{DiskError, DiskOp, Epoch, Incarnation, Mono, Zxid};
 use gamekeeper_core::committed_log::Entry;
 use gamekeeper_core::members::KnownFiles;
 use gamekeeper_core::replication::log::{
@@ -14,13 +14,17 @@ use gamekeeper_core::txn;
 use gamekeeper_runtime::{Disk, Either, Runtime, race};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::disk::TokioDisk;
+use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tracing::warn;
 
 /// Bytes of a snapshot given to the store at a time.
 const CHUNK_BYTES: usize = 1 << 20;
+
+/// A server would wait for space, but a command fails after this many attempts.
+const NO_SPACE_MAX: usize = 3;
 
 /// The state of a stopped server: its database, its accepted and current epochs, and its
 /// incarnation.
@@ -56,7 +60,9 @@ pub async fn read(
     options: ReadOptions,
 ) -> Result<ServerData, String> {
     let accept_loss = options.accept_loss;
-    let (_, recovered) = OpenStore::open(dir, TokioDisk::open_copy(dir), config).await?;
+    let disk = TokioDisk::open_copy(dir)
+        .map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
+    let (_, recovered) = OpenStore::open(disk, config).await?;
     let start = recovered.snapshot.as_ref().map(|(zxid, _)| *zxid);
     let log_end = recovered.tail.last().map(|entry| entry.zxid).or(start);
     let log_end = log_end.unwrap_or(Zxid::ZERO);
@@ -72,8 +78,10 @@ pub async fn read(
             );
         }
         DiskCondition::Corrupt { mark } => {
-            let hint = "use another server's data, or accept the loss with --accept-loss";
-            return Err(format!("the log is corrupt before zxid {mark}: {hint}"));
+            return Err(format!(
+                "the log is incomplete or corrupt before zxid {mark}. A copy that was made while the server was \
+                 running can lack the writes of that time. Use another server's data, or accept the loss with --accept-loss"
+            ));
         }
     }
     let snapshot = recovered.snapshot.as_ref().map(|(_, body)| &body[..]);
@@ -129,13 +137,22 @@ fn replay(snapshot: Option<&[u8]>, log: &[Entry], accept_loss: bool) -> Result<D
 
 /// Replaces the content of a data directory. The new content is durable when this function returns.
 pub async fn write(
-    dir: &Path,
+    dirs: &StoreDirs,
     disk: io::Result<TokioDisk>,
     config: StoreConfig,
     mut database: Database,
     record: EpochRecord,
 ) -> Result<(), String> {
-    let (mut open, found) = OpenStore::open(dir, disk, config).await?;
+    let dir = &dirs.dir;
+    let disk = disk.map_err(|error| match &dirs.log_dir {
+        Some(log_dir) => format!(
+            "cannot use {} with its log in {}: {error}",
+            dir.display(),
+            log_dir.display()
+        ),
+        None => format!("cannot use {}: {error}", dir.display()),
+    })?;
+    let (mut open, found) = OpenStore::open(disk, config).await?;
     if found.unrepaired && found.epochs.is_sole_voter {
         return Err(format!(
             "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
@@ -179,12 +196,7 @@ struct OpenStore {
 }
 
 impl OpenStore {
-    async fn open(
-        dir: &Path,
-        disk: io::Result<TokioDisk>,
-        config: StoreConfig,
-    ) -> Result<(OpenStore, Recovered), String> {
-        let disk = disk.map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
+    async fn open(disk: TokioDisk, config: StoreConfig) -> Result<(OpenStore, Recovered), String> {
         let mut out = StoreOut::default();
         let mut open = OpenStore {
             runtime: TokioRuntime::new(),
@@ -210,21 +222,26 @@ impl OpenStore {
     /// Runs until the store has nothing more to do, and returns what it reported.
     async fn run_until_idle(&mut self) -> Result<Vec<StoreEvent>, String> {
         let mut events = Vec::new();
-        let mut in_flight = 0_usize;
+        let mut in_flight = BTreeMap::new();
+        let mut full_paths: Vec<PathBuf> = Vec::new();
         loop {
             for request in self.out.disk.drain(..) {
+                in_flight.insert(request.token, self.disk.path_of(written_file(&request.op)));
                 self.disk.submit(request);
-                in_flight += 1;
             }
             for event in self.out.events.drain(..) {
                 match event {
                     StoreEvent::Failed { reason } => return Err(reason.to_string()),
-                    StoreEvent::Log(LogEvent::Full(true)) => return Err("the disk is full".into()),
                     event => events.push(event),
                 }
             }
+            let is_full =
+                full_paths.len() >= NO_SPACE_MAX || events.contains(&LogEvent::Full(true).into());
+            if is_full && let Some(path) = full_paths.last() {
+                return Err(format!("cannot write {}: the disk is full", path.display()));
+            }
             let deadline = self.store.deadline();
-            if in_flight == 0 && deadline.is_none() {
+            if in_flight.is_empty() && deadline.is_none() {
                 return Ok(events);
             }
             let timeout = async {
@@ -238,12 +255,26 @@ impl OpenStore {
             let now: Mono = self.runtime.now().mono;
             match woken {
                 Either::First(done) => {
-                    in_flight -= 1;
+                    let path = in_flight.remove(&done.token);
+                    if done.result == Err(DiskError::NoSpace) {
+                        full_paths.extend(path);
+                    }
                     self.store.step(now, done, &mut self.out);
                 }
                 Either::Second(()) => self.store.timer(now, &mut self.out),
             }
         }
+    }
+}
+
+/// The file for which an operation needs space. The empty name is the directory itself.
+fn written_file(op: &DiskOp) -> &str {
+    match op {
+        DiskOp::Create { file }
+        | DiskOp::Write { file, .. }
+        | DiskOp::Sync { file }
+        | DiskOp::Rename { to: file, .. } => file,
+        _ => "",
     }
 }
 

@@ -11,7 +11,7 @@ use gamekeeper_core::service::session::SessionTable;
 use gamekeeper_core::service::tree::{Node, StoredStat, path};
 use gamekeeper_core::txn::{self, Txn, TxnError, TxnHeader};
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write};
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,6 +23,8 @@ const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const VERSION: i32 = 2;
 /// Length of the header of a log or a snapshot.
 const HEADER_BYTES: usize = 16;
+/// A snapshot is written in pieces of about this length.
+const PIECE_BYTES: usize = 64 << 10;
 /// The version of the digest in every release since 3.6.0.
 const DIGEST_VERSION: i32 = 2;
 /// The marker that follows every record of a log.
@@ -261,7 +263,14 @@ pub fn files(dir: &Path, prefix: &str) -> io::Result<Vec<(Zxid, PathBuf)>> {
 }
 
 /// The content of a snapshot file from which Apache ZooKeeper starts.
-pub fn snapshot_of(database: &Database) -> Bytes {
+///
+/// Returns the number of bytes written.
+pub fn write_snapshot(database: &Database, file: &mut dyn Write) -> io::Result<u64> {
+    let mut file = SealedFile {
+        file,
+        sum: adler2::Adler32::new(),
+        bytes: 0,
+    };
     let mut out = Writer::new();
     out.raw(SNAPSHOT_MAGIC);
     out.int(VERSION);
@@ -288,6 +297,9 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     }
     let mut digest = 0_u64;
     for node in nodes {
+        if out.len() >= PIECE_BYTES {
+            file.write(std::mem::replace(&mut out, Writer::new()))?;
+        }
         out.string(stored_path(node.path()));
         out.buffer(node.data());
         out.long(numbers[&Arc::as_ptr(node.acl())]);
@@ -301,17 +313,40 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     trailer.long(database.last_zxid().to_wire());
     trailer.int(DIGEST_VERSION);
     trailer.long(digest as i64);
-    let body = out.finish();
-    let trailer = trailer.finish();
-    let mut file = Vec::with_capacity(body.len() + 64);
-    let mut sum = adler2::Adler32::new();
-    for section in [body, trailer] {
-        sum.write_slice(&section);
-        let seal = [&u64::from(sum.checksum()).to_be_bytes()[..], b"\0\0\0\x01/"].concat();
-        sum.write_slice(&seal);
-        file.extend_from_slice(&section);
-        file.extend_from_slice(&seal);
+    for section in [out, trailer] {
+        file.write(section)?;
+        file.seal()?;
     }
+    Ok(file.bytes)
+}
+
+/// A file whose sections end with the checksum of everything before them.
+struct SealedFile<'a> {
+    file: &'a mut dyn Write,
+    sum: adler2::Adler32,
+    bytes: u64,
+}
+
+impl SealedFile<'_> {
+    fn write(&mut self, piece: Writer) -> io::Result<()> {
+        let piece = piece.finish();
+        self.sum.write_slice(&piece);
+        self.bytes += piece.len() as u64;
+        self.file.write_all(&piece)
+    }
+
+    fn seal(&mut self) -> io::Result<()> {
+        let mut seal = Writer::new();
+        seal.long(self.sum.checksum().into());
+        seal.string("/");
+        self.write(seal)
+    }
+}
+
+/// Like [`write_snapshot`], but into memory.
+pub fn snapshot_of(database: &Database) -> Bytes {
+    let mut file = Vec::new();
+    write_snapshot(database, &mut file).expect("a vector accepts every write");
     file.into()
 }
 

@@ -45,6 +45,8 @@ pub fn get_as(credential: &str, addr: SocketAddr, path: &str) -> (u16, String, V
             stream,
             "GET {path} HTTP/1.0\r\nHost: test\r\n{credential}\r\n"
         );
+        // As `printf ... | nc` does.
+        let _ = stream.shutdown(std::net::Shutdown::Write);
         let _ = stream.read_to_end(&mut response);
     }
     let end = response.windows(4).position(|end| end == b"\r\n\r\n");
