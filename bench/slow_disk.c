@@ -22,6 +22,9 @@
 #define SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP 1UL
 #endif
 
+/* The number of syncs whose delays can overlap, as on a disk with a deep queue. */
+#define QUEUE_DEPTH 8
+
 /* Returns a descriptor on which the syncs of this process wait for permission to continue. */
 static int intercept_syncs(void) {
     struct sock_filter filter[] = {
@@ -61,13 +64,14 @@ int main(int argc, char **argv) {
     if (argc < 3) errx(2, "usage: slow_disk DELAY_FILE COMMAND...");
     int listener = intercept_syncs();
     pid_t parent = getpid();
-    pid_t child = fork();
-    if (child < 0) err(1, "cannot fork");
-    if (child > 0) {
-        execvp(argv[2], argv + 2);
-        err(1, "cannot execute %s", argv[2]);
+    for (int worker = 0; worker < QUEUE_DEPTH; worker++) {
+        pid_t child = fork();
+        if (child < 0) err(1, "cannot fork");
+        if (child > 0) continue;
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        if (getppid() != parent) return 0;
+        for (;;) delay_next_sync(listener, argv[1]);
     }
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) return 0;
-    for (;;) delay_next_sync(listener, argv[1]);
+    execvp(argv[2], argv + 2);
+    err(1, "cannot execute %s", argv[2]);
 }
