@@ -509,7 +509,6 @@ fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Write as _;
 
     /// Length of a checksum and the end marker after it.
     const CHECKSUM_BYTES: usize = 13;

@@ -2,6 +2,7 @@
 
 use crate::binary::{BINARY, Site, run};
 use crate::data::{create, files, has_node, start_all};
+use crate::deployment::wait_until;
 use crate::operator::{connect, ensemble};
 use gamekeeper_core::proto::Stat;
 use nix::unistd::Uid;
@@ -88,8 +89,17 @@ async fn a_copy_of_a_members_directory_starts_a_new_ensemble() {
     let mut servers = start_all(&sites);
     create(&connect(&servers[0]).await, "/data").await;
     assert!(has_node(&servers[1], "/data").await);
-    servers[1].signal("-KILL");
     let from = format!("{}/data/gamekeeper", sites[1].0.dir());
+    // A leader can apply a write before its own log has it.
+    let has_write = |file: fs::DirEntry| {
+        let bytes = fs::read(file.path()).unwrap_or_default();
+        file.file_name().to_string_lossy().starts_with("log.")
+            && String::from_utf8_lossy(&bytes).contains("/data")
+    };
+    wait_until("the write to be logged", || {
+        fs::read_dir(&from).expect("lists").flatten().any(has_write)
+    });
+    servers[1].signal("-KILL");
     let site = Site::new("");
     let (code, text) = run(&["import", &site.cfg(), "--from", &from]);
     assert_eq!(code, Some(0), "{text}");
@@ -185,7 +195,7 @@ async fn a_time_in_a_corrupt_part_of_the_log_is_rejected() {
     fs::write(&log, bytes).expect("writes");
     let until = |point: &str| restore(&["--from", &from, "--until", point]);
     let error = until(&time.to_string()).expect_err("lacks a write");
-    assert!(error.contains("the log is corrupt"), "{error}");
+    assert!(error.contains("incomplete or corrupt"), "{error}");
     let dump = until(&intact.to_string()).expect("restores");
     assert_eq!(count_nodes(&dump), 1);
 }
