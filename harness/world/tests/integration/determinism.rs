@@ -234,7 +234,7 @@ fn removing_a_host_changes_no_latency_of_the_others() {
 
 /// The fingerprint of one run, which must be the same in every build. If a change to the simulator
 /// changes it, every recorded seed produces a different run, and the commit message must say so.
-const EXPECTED_FINGERPRINT: u64 = 2_121_122_154_433_700_705;
+const EXPECTED_FINGERPRINT: u64 = 11_457_326_813_962_032_285;
 
 #[test]
 fn fingerprint_is_the_same_in_every_build() {

@@ -296,7 +296,8 @@ fn host_without_power_sends_nothing_until_it_is_started() {
         world.sleep_ms(60_000).await;
         assert_eq!(notes.all(), before, "a host without power sends nothing");
         world.start(echo);
-        world.sleep_ms(2_000).await;
+        // The reset answers the next retransmission, which has backed off for a minute.
+        world.sleep_ms(60_000).await;
         assert!(notes.all().contains(&"read: ConnectionReset".to_string()));
     });
 }

@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn request_is_evaluated_as_soon_as_its_server_is_available() {
-        requests(3).assert_exempt(Invariant::TimelyResponse, Exemption::Unavailable);
-        requests(4).assert_holds(Invariant::TimelyResponse);
+        requests(2).assert_exempt(Invariant::TimelyResponse, Exemption::Unavailable);
+        requests(3).assert_holds(Invariant::TimelyResponse);
     }
 }

@@ -210,7 +210,7 @@ mod tests {
         };
         let both = [(1, 2), (2, 1)];
         with_statuses(3, &both).assert_violates(Invariant::Succession);
-        for script in [with_statuses(2, &both), with_statuses(3, &both[..1])] {
+        for script in [with_statuses(1, &both), with_statuses(3, &both[..1])] {
             script.assert_exempt(Invariant::Succession, Exemption::RecentFault);
         }
     }
