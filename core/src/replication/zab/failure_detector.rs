@@ -211,7 +211,7 @@ impl FailureDetector {
             heard_at,
             polled_at: now,
             length_ns,
-            timeout_ns: self.timeout_ms(now) * NS_PER_MS,
+            timeout_ns: self.timeout_ms(heard_at) * NS_PER_MS,
         }
     }
 
@@ -330,6 +330,15 @@ mod tests {
         assert_eq!(watch.hear_after(&[200; 94]), 6_000);
         assert_eq!(watch.hear_after(&[200]), 3_000);
         assert_eq!(watch.hear_after(&[200; 5]), 1_000);
+    }
+
+    #[test]
+    fn a_silence_has_the_timeout_of_its_last_heartbeat_even_if_the_poll_is_later() {
+        let mut watch = Watch::new();
+        watch.hear_after(&[2_000]);
+        watch.hear_after(&[200; 99]);
+        watch.heard_at = watch.now.plus_ms(10);
+        assert_eq!(watch.wait(2_000), Contact::Doubted);
     }
 
     #[test]
