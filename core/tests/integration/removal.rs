@@ -4,7 +4,8 @@ use crate::server::{create_node, get, set};
 use crate::testbed::Cluster;
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
-    AddWatchMode, ConnectRequest, ErrorCode, ReadRequest, ReconfigRequest, Request, WriteRequest,
+    AddWatchMode, AuthPacket, ConnectRequest, ErrorCode, ReadRequest, ReconfigRequest, Request,
+    WriteRequest,
 };
 
 /// Starts three servers that accept `reconfig`, and returns the leader and a follower.
@@ -33,15 +34,17 @@ fn take_xids(c: &mut Cluster, conn: ConnId) -> Vec<i32> {
     headers.filter(|it| it.err == 0).map(|it| it.xid).collect()
 }
 
+fn has_applied_joint(c: &Cluster, server: ServerId) -> bool {
+    let applied = c.server(server).database().configuration();
+    applied.is_some_and(|configuration| configuration.is_joint())
+}
+
 /// Asks the leader to remove itself, and pauses its disk once it has applied the joint
 /// configuration.
 fn remove_with_paused_disk(c: &mut Cluster, leader: ServerId) -> ConnId {
     let (conn, ..) = c.connect(leader);
     c.send(leader, conn, 1, &remove(leader));
-    assert!(c.run_until(|c| {
-        let applied = c.server(leader).database().configuration();
-        applied.is_some_and(|it| it.is_joint())
-    }));
+    assert!(c.run_until(|c| has_applied_joint(c, leader)));
     c.pause_disk(leader);
     conn
 }
@@ -102,6 +105,50 @@ fn a_leader_with_a_slow_disk_replies_to_its_own_removal() {
     c.resume_disk(leader);
     c.run(100);
     assert_eq!(take_xids(&mut c, conn), [1]);
+}
+
+#[test]
+fn a_rejection_has_the_same_reason_before_the_leader_has_applied_the_last_reconfig() {
+    let mut c = Cluster::configured(3, |config| {
+        config.zab.file.reconfig_enabled = true;
+        config.service.accounts.super_digest = Some("super:D/InIHSb7yEEbrWz8b9l71RjZJU=".into());
+    });
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let follower = c.others(leader)[0];
+    let (operator, ..) = c.connect(follower);
+    let (anonymous, ..) = c.connect(follower);
+    let credentials = AuthPacket {
+        scheme: Some("digest".into()),
+        auth: Some("super:test".into()),
+    };
+    c.expect_ok(follower, operator, -4, &Request::Auth(credentials));
+    let unchanged = remove(ServerId(9));
+    c.send(follower, operator, 1, &unchanged);
+    assert!(c.run_until(|c| has_applied_joint(c, leader)));
+    c.pause_disk(leader);
+    c.run(100);
+    assert_eq!(take_xids(&mut c, operator), [1]);
+    assert!(has_applied_joint(&c, leader));
+
+    for (xid, version, leaving, expected) in [
+        (1, 77, "9", ErrorCode::BadVersion),
+        (2, -1, "nobody", ErrorCode::BadArguments),
+        (3, -1, "9", ErrorCode::NoAuth),
+    ] {
+        let request = Request::Write(WriteRequest::Reconfig(ReconfigRequest {
+            leaving: Some(leaving.into()),
+            version,
+            ..ReconfigRequest::default()
+        }));
+        let error = c.error_of(follower, anonymous, xid, &request);
+        assert_eq!(error, expected.to_wire());
+    }
+    c.send(follower, operator, 2, &unchanged);
+    c.run(100);
+    c.resume_disk(leader);
+    c.run(100);
+    assert_eq!(take_xids(&mut c, operator), [2]);
 }
 
 #[test]

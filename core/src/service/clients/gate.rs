@@ -114,3 +114,22 @@ impl ClientConnections {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_two_consecutive_round_trips_prove_that_a_client_is_silent() {
+        let lease = SessionLease::new(Mono(0), 6_000);
+        let resumed = lease.sendable_until().plus_ms(1);
+        let mut gate = Gate::default();
+        // The second report was sent before the first one was confirmed.
+        for (sent_ms, confirmed_ms, is_silent) in [(0, 2, false), (1, 3, false), (2, 4, true)] {
+            gate.now = resumed.plus_ms(confirmed_ms);
+            gate.record_confirmation(resumed.plus_ms(sent_ms));
+            assert_eq!(gate.admits(&lease, FrameKind::Notification), is_silent);
+            assert!(!gate.admits(&lease, FrameKind::Response));
+        }
+    }
+}

@@ -87,9 +87,6 @@ impl Reconfigs {
         if current.is_joint() || self.waits.iter().any(|wait| !wait.returning.is_empty()) {
             return Err(ErrorCode::ReconfigInProgress);
         }
-        if applied.is_some_and(Configuration::is_joint) {
-            return Ok(Draft::Later);
-        }
         let joint = joint(&self.config, request, current, &self.synced)?;
         let roles = joint.roles();
         let returns = |id| {
@@ -97,6 +94,9 @@ impl Reconfigs {
         };
         if !roles.has_majority(|id| self.synced.contains_key(&id) || returns(id)) {
             Err(ErrorCode::NewConfigNoQuorum)
+        } else if applied.is_some_and(Configuration::is_joint) {
+            // Only after all checks, because the caller reports `NoAuth` for any draft.
+            Ok(Draft::Later)
         } else if roles.voters.into_iter().any(returns) {
             Ok(Draft::Observers(current.with_former_members_of(&joint)))
         } else {

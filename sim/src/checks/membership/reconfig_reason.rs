@@ -296,7 +296,11 @@ impl Submitted {
         let (is_justified, fact) = match code {
             ErrorCode::ReconfigDisabled => (!leader.is_enabled, "reconfigEnabled is set"),
             ErrorCode::Unimplemented => (leader.is_standalone, "the leader is not standalone"),
-            ErrorCode::NoAuth => (!self.is_authorised, "the client is the superuser"),
+            ErrorCode::NoAuth if self.is_authorised => (false, "the client is the superuser"),
+            ErrorCode::NoAuth => (
+                accepts_version(&self.request, current) && voters.len() >= leader.voters_min,
+                "ZooKeeper checks the version and the arguments first",
+            ),
             ErrorCode::BadVersion => (
                 !accepts_version(&self.request, current),
                 "the version matches",
