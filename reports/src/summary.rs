@@ -162,6 +162,9 @@ impl Summary {
         if !outcome.triggers.is_empty() {
             line("triggers", printable(&describe_triggers(&outcome.triggers)));
         }
+        if !outcome.waits.is_empty() {
+            line("waited", outcome.waits.describe());
+        }
         if !outcome.actions.is_empty() {
             line("operator", printable(&counts(&outcome.actions)));
         }

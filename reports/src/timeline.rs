@@ -264,6 +264,10 @@ fn explain_fault(effects: &mut Vec<TimelineEntry>, time: u64, hit: Actor, inject
         effects.len() - 1
     });
     let effect = &mut effects[first];
+    if injection.kind == "client-action" {
+        // It is planned and drawn like a fault, but it is ordinary use.
+        effect.text = effect.text.trim_start_matches("fault: ").to_owned();
+    }
     if !injection.cause.is_empty() {
         effect.text += &format!(" ({})", injection.cause);
         effect.kind = EntryKind::Rare;
@@ -687,7 +691,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
             TraceKind::Note => Statement::new(Logged, text),
             TraceKind::Output => Statement::new(Logged, text).about(Topic::Output),
             TraceKind::Loss => Statement::new(Rare, text).about(Topic::Fault),
-            TraceKind::Stop => Statement::new(Rare, text),
+            TraceKind::Stop | TraceKind::Wait => Statement::new(Rare, text),
             TraceKind::Fault | TraceKind::DiskFault | TraceKind::Clock => fault(Rare, text),
             TraceKind::Rollback => fault(Rare, text).about(Topic::Rollback),
             TraceKind::Adjust => fault(Repetition, text),

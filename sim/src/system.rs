@@ -165,7 +165,7 @@ impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["peer_links", "capped_backoff"];
+    const ADDED_KEYS: &[&str] = &["peer_links", "capped_backoff", "faults_wait"];
 
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
@@ -202,7 +202,7 @@ impl System for Gamekeeper {
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
-        !kind.is_custom() || kind == FaultKind::IoError
+        !kind.is_custom() || matches!(kind, FaultKind::IoError | FaultKind::ClientAction)
     }
 
     fn event_kinds(&self) -> Vec<String> {

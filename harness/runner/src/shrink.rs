@@ -16,7 +16,7 @@ use crate::plan::{Fault, Trigger};
 use crate::scenario::{Scenario, ScenarioFile};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
-    Check, Identity, Outcome, TriggerOutcome, Verdict, counted, seconds,
+    Check, Identity, Outcome, PlanWaits, TriggerOutcome, Verdict, counted, seconds,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -113,7 +113,7 @@ pub fn shrink<S: System>(
     let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
     shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
         if let Some(violation_ns) = system.violation_ns(&outcome) {
-            it.end_at(violation_ns);
+            it.end_at(violation_ns, &outcome.waits);
         }
         it.run()
     })
@@ -191,10 +191,11 @@ impl<S: System> Shrinker<'_, S> {
 
     /// Ends the fault phase at the violation, and accepts no later violation from now on. Otherwise
     /// the shrinker could trade the faults that caused it for those of a later phase.
-    fn end_at(&mut self, violation_ns: u64) {
+    fn end_at(&mut self, violation_ns: u64, waits: &PlanWaits) {
         self.deadline_ns = violation_ns;
         let phases = self.best.scenario.phases;
-        let end_ms = (violation_ns / NS_PER_MS).saturating_sub(phases.warmup_ms) + 1;
+        let end_ms =
+            (waits.to_plan_ns(violation_ns) / NS_PER_MS).saturating_sub(phases.warmup_ms) + 1;
         if end_ms < phases.faults_ms {
             self.try_with(|s| s.end_faults_at(end_ms));
         }
@@ -263,6 +264,8 @@ impl<S: System> Shrinker<'_, S> {
     /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
     pub(crate) fn drop_faults(&mut self) {
         self.drop_unfired();
+        // These are often half of a plan, and most failures need none.
+        self.try_with(|s| s.plan.retain(|planned| !planned.fault.is_client_action()));
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
             let mut at = 0;

@@ -190,19 +190,24 @@ fn find_end_ns(entry: &TimelineEntry, run: &Run, lanes: &Lanes) -> u64 {
         }
     }
     let for_ms = injection.map_or(0, |injection| injection.for_ms);
-    let planned_ns = entry.time.saturating_add(for_ms.saturating_mul(NS_PER_MS));
+    let waits = &run.outcome.waits;
+    let start_ns = waits.to_plan_ns(entry.time);
+    let planned_ns = start_ns.saturating_add(for_ms.saturating_mul(NS_PER_MS));
     let phases = run.scenario.phases;
     let healed_ns = phases
         .warmup_ms
         .saturating_add(phases.faults_ms)
         .saturating_mul(NS_PER_MS);
     // The end of the fault phase ends its faults too.
-    let limit_ns = if entry.time < healed_ns {
+    let limit_ns = if start_ns < healed_ns {
         healed_ns
     } else {
         u64::MAX
     };
-    planned_ns.min(limit_ns).min(lanes.end)
+    waits
+        .to_virtual_ns(planned_ns.min(limit_ns))
+        .max(entry.time)
+        .min(lanes.end)
 }
 
 fn is_drawn(entry: &TimelineEntry) -> bool {

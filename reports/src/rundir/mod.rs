@@ -33,6 +33,7 @@ mod outcome;
 mod scenario;
 mod trace;
 mod trigger;
+mod waits;
 
 pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
@@ -47,6 +48,7 @@ pub use scenario::{Cluster, Phases};
 pub use trace::{Injection, TraceDetail, TraceEvent, TraceKind};
 pub(crate) use trigger::describe_triggers;
 pub use trigger::{EventCounts, TriggerOutcome};
+pub use waits::PlanWaits;
 
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! Every field except the CPU times is a function of the scenario.
 
-use super::{AssertionCounts, EventCounts, TriggerOutcome, describe_triggers};
+use super::{AssertionCounts, EventCounts, PlanWaits, TriggerOutcome, describe_triggers};
 use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -282,6 +282,8 @@ pub struct Outcome {
     /// Duration of the set-up, which precedes the phases of the scenario, in virtual time.
     #[serde(default)]
     pub setup_ns: u64,
+    #[serde(default, skip_serializing_if = "PlanWaits::is_empty")]
+    pub waits: PlanWaits,
     /// For each executable, the requests that failed because the simulator does not implement them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unimplemented: Vec<String>,
@@ -459,6 +461,9 @@ impl Outcome {
         line("faults", &list(&self.faults, 3));
         if !self.triggers.is_empty() {
             line("triggers", &describe_triggers(&self.triggers));
+        }
+        if !self.waits.is_empty() {
+            line("waited", &self.waits.describe());
         }
         if !self.actions.is_empty() {
             line("operator", &list(&self.actions, 2));

@@ -105,6 +105,8 @@ pub enum TraceKind {
     /// The nemesis has injected a fault, whose effects are the preceding lines with the same time.
     /// The text is an [`Injection`].
     Injection,
+    /// The plan begins or ceases to wait for this server.
+    Wait,
 }
 
 /// What only the nemesis knows about a fault.

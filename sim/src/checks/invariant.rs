@@ -110,6 +110,7 @@ invariants! {
     BoundedStaleness(ClientsEnsemble, "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     CurrentSync(ClientsEnsemble, "a sync completes only after everything that was committed before it arrived", "a sync that a deposed leader, an old ping or an earlier write confirms"),
     DiskReserve(ClientsEnsemble, "a server reports low disk space only while its disk reports little free space", "a stale free-space measurement, or a low-space state that is never cleared"),
+    SnapshotContent(FaultModel, "a finished snapshot restores the state at its zxid", "a write that leaks into a snapshot, or an index that loading omits"),
     BoundedLog(ClientsEnsemble, "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     FreesSpace(ClientsEnsemble, "a server whose log waits for disk space attempts a snapshot, which would let it delete that log", "an estimate of the snapshot's size that prevents the attempt"),
     StuckDiskServes(ClientsEnsemble, "a server whose disk hangs stops serving after syncLimit (a sole voter: maxSessionTimeout), and joins no election", "a disk timeout that is reset by an unrelated event"),

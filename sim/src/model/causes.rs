@@ -160,6 +160,7 @@ impl Causes {
                 self.record_fault(injected.clone(), desired.voter_ids())
             }
             Fact::ActionBegan(action) => self.begin_action(seen.at_ns, action, desired.voter_ids()),
+            Fact::PlanPostponed { by_ns } => self.postpone(seen.at_ns, by_ns),
             Fact::OperatorIdle => self.end_action(seen.at_ns),
             Fact::Exited => self.record_exit(seen.at_ns, seen.server().0),
             _ => {}
@@ -195,6 +196,20 @@ impl Causes {
             end_ns: injected.during_ns.end + lingers_ns,
             exits_left,
         });
+    }
+
+    fn postpone(&mut self, now_ns: u64, by_ns: u64) {
+        for cause in &mut self.all {
+            let is_active = now_ns < cause.healed_ns;
+            // The nemesis postpones a restart, but not the delayed messages of a fault that has healed.
+            let awaits_restart = now_ns < cause.end_ns && cause.severity() != Severity::Delay;
+            if is_active {
+                cause.healed_ns += by_ns;
+            }
+            if is_active || awaits_restart {
+                cause.end_ns = cause.end_ns.saturating_add(by_ns);
+            }
+        }
     }
 
     /// Records that an operator action has begun, which ends the previous one.

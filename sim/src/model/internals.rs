@@ -10,6 +10,7 @@ use gamekeeper_core::replication::zab::Zab;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::clients::conn::Conn;
 use gamekeeper_core::service::clients::request_queue::Waiting;
+use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::proposer::Proposer;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
@@ -31,6 +32,7 @@ pub trait Internals {
     fn work_max(&self) -> usize;
     fn passes(&self, probe: HealthProbe, now: Now) -> bool;
     fn inventory(&self, tables: Tables) -> Inventory;
+    fn copy_database(&self) -> Database;
     fn has_session(&self, session: SessionId) -> bool;
     fn acl(&self, path: &str) -> Option<Vec<Acl>>;
     /// The identities of all connections of a session.
@@ -139,6 +141,10 @@ impl Internals for Server {
             Tables::QueuedForLeader => self.clients().queued_for_leader(),
             Tables::Replication => self.replication_inventory(),
         }
+    }
+
+    fn copy_database(&self) -> Database {
+        self.database().clone()
     }
 
     fn has_session(&self, session: SessionId) -> bool {

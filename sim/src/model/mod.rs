@@ -36,6 +36,7 @@ pub mod process;
 pub mod progress;
 pub mod quorum;
 pub mod removals;
+pub mod replica_data;
 pub mod replicas;
 pub mod retention;
 mod retransmission;

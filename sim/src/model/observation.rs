@@ -212,6 +212,10 @@ pub enum Fact<'a> {
 
     // About the run: faults.
     FaultInjected(&'a Injected),
+    /// The rest of the plan, including the end of each active fault, happens later.
+    PlanPostponed {
+        by_ns: u64,
+    },
     /// A fault within the fault model has corrupted a disk.
     DiskCorrupted {
         server: ServerId,

@@ -21,6 +21,7 @@ use gamekeeper_checker::{
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Evaluations, Evidence, Outcome, Symptom, Verdict};
 use gamekeeper_runner::Explanation;
+use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_workload::ProtocolError;
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ pub fn verdict_of(
     protocol_error: Option<&ProtocolError>,
     outcome: &mut Outcome,
 ) -> Verdict {
-    let planned = planned_faults(pipeline.model().scenario());
+    let is_plan_missed = has_missed_plan(pipeline.model().scenario(), outcome);
     let end_ns = outcome.virtual_ns;
     // Returns the verdict if an invariant is violated, by this fact or before it.
     let mut report = |fact: Fact<'_>| {
@@ -55,19 +56,28 @@ pub fn verdict_of(
         CheckerVerdict::Unknown(why) => Verdict::Unknown { why },
         CheckerVerdict::Valid(_) | CheckerVerdict::Malformed { .. } => {
             report(Fact::HistoryAccepted);
-            vacuous(planned, outcome)
+            vacuous(is_plan_missed, outcome)
                 .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() })
         }
     };
     report(Fact::ClientsReported(protocol_error)).unwrap_or(otherwise)
 }
 
-fn planned_faults(scenario: &Scenario) -> usize {
+/// True if the plan has faults and none was injected. Client actions count only in a plan that has
+/// nothing else, so that they do not stand in for a fault.
+fn has_missed_plan(scenario: &Scenario, outcome: &Outcome) -> bool {
     // A trigger may miss an operator's action, and the action is still tested.
     let is_operated = !scenario.settings.operator.plan.is_empty();
-    let plan = scenario.plan.iter();
-    plan.filter(|it| it.trigger.is_none() || !is_operated)
-        .count()
+    let (actions, faults): (Vec<_>, Vec<_>) = scenario
+        .plan
+        .iter()
+        .filter(|planned| planned.trigger.is_none() || !is_operated)
+        .partition(|planned| planned.fault.is_client_action());
+    if faults.is_empty() {
+        return !actions.is_empty() && outcome.faults.is_empty();
+    }
+    let action = FaultKind::ClientAction.to_string();
+    outcome.faults.keys().all(|kind| *kind == action)
 }
 
 fn add_checker_evaluations(outcome: &mut Outcome, checked: &CheckerVerdict) {
@@ -191,14 +201,14 @@ fn not_converged(records: &[Evidence]) -> Verdict {
 }
 
 /// If the run tested nothing, returns the reason.
-fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
+fn vacuous(is_plan_missed: bool, outcome: &Outcome) -> Option<&'static str> {
     if outcome.elections == 0 {
         Some("no leader was elected")
     } else if outcome.commits == 0 {
         Some("nothing was committed")
     } else if outcome.ops.ok == 0 {
         Some("no operation succeeded")
-    } else if planned > 0 && outcome.faults.is_empty() {
+    } else if is_plan_missed {
         Some("no planned fault was injected")
     } else {
         None
@@ -268,13 +278,14 @@ mod tests {
     #[test]
     fn run_that_tested_nothing_is_vacuous() {
         let mut outcome = Outcome::new(1);
-        assert_eq!(vacuous(1, &outcome), Some("no leader was elected"));
+        assert_eq!(vacuous(true, &outcome), Some("no leader was elected"));
         outcome.elections = 1;
         outcome.commits = 5;
         outcome.ops.ok = 5;
-        assert_eq!(vacuous(1, &outcome), Some("no planned fault was injected"));
-        assert_eq!(vacuous(0, &outcome), None, "no fault was planned");
-        outcome.faults.insert("kill".into(), 1);
-        assert_eq!(vacuous(1, &outcome), None);
+        assert_eq!(
+            vacuous(true, &outcome),
+            Some("no planned fault was injected")
+        );
+        assert_eq!(vacuous(false, &outcome), None);
     }
 }

@@ -111,7 +111,8 @@ fn recorded_run(builder: &WorldBuilder, faults: &FaultCounts, history: &History)
     let outcome = &mut run.outcome;
     outcome.fingerprint = format!("{:016x}", world.fingerprint());
     outcome.virtual_ns = world.now_ns();
-    outcome.faults_ns = scenario.faults_ns(outcome.virtual_ns);
+    outcome.waits = world::lock(&builder.waits).clone();
+    outcome.faults_ns = scenario.faults_ns(outcome.waits.to_plan_ns(outcome.virtual_ns));
     faults.add_to(outcome);
     builder.triggers.add_to(outcome);
     outcome.ops = ops_of(history);

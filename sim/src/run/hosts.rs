@@ -24,10 +24,11 @@ use crate::setup::{offline, start_state};
 use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::PlanWaits;
 use gamekeeper_runner::Keep;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::{HostConfig, serve};
-use gamekeeper_workload::{ClientTask, Recorder, Stats, Stop, client_stream};
+use gamekeeper_workload::{ActionSender, ClientTask, Recorder, Stats, Stop, client_stream};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{DiskImage, HostId, SimRuntime, World, lock};
 use std::collections::BTreeSet;
@@ -73,6 +74,8 @@ pub struct WorldBuilder {
     pub stream: Stream,
     pub commands: Commands,
     pub triggers: TriggerEvents,
+    pub waits: Arc<Mutex<PlanWaits>>,
+    pub actions: ActionSender,
     pub recorder: Recorder,
     message_counts: MessageCounts,
 }
@@ -100,6 +103,8 @@ impl WorldBuilder {
         WorldBuilder {
             stream: Stream::new(pipeline, world.clone(), commands.clone()),
             triggers: TriggerEvents::new(&scenario, commands.clone()),
+            waits: Arc::default(),
+            actions: ActionSender::default(),
             world,
             scenario,
             commands,
@@ -276,6 +281,7 @@ impl WorldBuilder {
             let number = number as u32;
             let recorder = self.recorder.with_address(config::client_ip(number));
             let stop = stop.clone();
+            let actions = self.actions.clone();
             let results = results.clone();
             let client_main = client_main.start.clone();
             let boot = move |runtime: SimRuntime| {
@@ -287,6 +293,7 @@ impl WorldBuilder {
                     rng: client_stream(client.key, client.index),
                     recorder: recorder.clone(),
                     stop: stop.clone(),
+                    actions: actions.clone(),
                 });
                 let results = results.clone();
                 async move {

@@ -3,16 +3,19 @@
 use super::commands::{Commands, Signal};
 use crate::model::cluster::ClusterModel;
 use crate::model::disk::file_of;
+use crate::model::frames::ClientFrame;
 use crate::model::source::EventSource;
 use crate::scenario::{Change, EventKind, FileKind, MessageKind, Scenario, Stage};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{DiskOp, Event, LinkId, ServerId};
+use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_runner::nemesis::{Endpoint, Occurrence, Triggers};
 use gamekeeper_runner::plan::DiskOperation;
 use gamekeeper_world::lock;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 /// The triggers of a deployment. Clones share them. The default has none, and counts nothing.
@@ -44,6 +47,12 @@ impl TriggerEvents {
             && let Some(kind) = MessageKind::of(message)
         {
             self.observe(by, EventKind::Received(kind), other_end(by, *link, model));
+        } else if let Input::ClientFrame { conn, frame, .. } = input
+            && let Some(connection) = model.server(by.server).process.connections.get(*conn)
+            && let Some(kind) =
+                request_kind(&ClientFrame::new(frame, connection.frames_received == 1))
+        {
+            self.observe(by, kind, chosen_leader(by, model));
         }
     }
 
@@ -78,6 +87,11 @@ impl TriggerEvents {
         }
     }
 
+    /// See [`Triggers::postpone`].
+    pub fn postpone(&self, wait_ns: Range<u64>) {
+        lock(&self.0.triggers).postpone(wait_ns);
+    }
+
     pub fn add_to(&self, outcome: &mut Outcome) {
         lock(&self.0.triggers).add_to(outcome);
     }
@@ -96,6 +110,14 @@ impl TriggerEvents {
         for fired in lock(&self.0.triggers).observe(occurrence) {
             self.0.commands.signal(Signal::Triggered(Box::new(fired)));
         }
+    }
+}
+
+fn request_kind(frame: &ClientFrame<'_>) -> Option<EventKind> {
+    match &frame.connect {
+        Some(connect) if connect.session.0 == 0 => Some(EventKind::Request(OpCode::CreateSession)),
+        Some(_) => Some(EventKind::Reconnect),
+        None => frame.op().map(EventKind::Request),
     }
 }
 

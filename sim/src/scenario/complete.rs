@@ -200,6 +200,7 @@ fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Featur
         }
     }
     adjust(scenario, &|key| file.has_key(key));
+    sample::choose_waiting(scenario, file);
 }
 
 fn generate_episode(scenario: &mut Scenario, file: &ScenarioFile, features: Features, seed: u64) {

@@ -346,6 +346,10 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
             let what = "an episode must meet the timing conditions; raise `timing.tick_ms` or `timing.sync_limit`";
             wrong("kind", what.into());
         }
+        if scenario.settings.faults_wait {
+            let what = "an episode needs exact times; remove it, or set `kind` to `storm`";
+            wrong("faults_wait", what.into());
+        }
         let settle_ms = election_ms_max(timing);
         if scenario.phases.warmup_ms <= settle_ms {
             wrong(

@@ -49,6 +49,7 @@ const ANY_FAULT_PERMILLE: u64 = 400;
 pub(super) fn is_generated(scenario: &Scenario, file: &ScenarioFile, seed: u64) -> bool {
     let keys = ["kind", "plan", "operator", "phases", "start", "workloads"];
     !keys.iter().any(|key| file.has_key(key))
+        && !scenario.settings.faults_wait
         && scenario.intensity_permille == INTENSITY_NORMAL
         && !fork(seed, "episode").chance(STORM_PERMILLE)
 }
@@ -437,16 +438,22 @@ impl Generator<'_> {
         let mut plan = Vec::new();
         for nth in 1..=self.scenario.cluster.voters / 2 {
             let target = Target::Follower(nth);
-            let direction = self.direction();
-            let fault = if self.rng.chance(600) {
-                Fault::Isolate { target, direction }
-            } else {
-                self.server_fault(target)
-            };
-            let for_ms = self
-                .rng
-                .log_range(timing.tick_ms.div_ceil(2), sync_limit_ms);
-            plan.push(PlannedFault::new(0, for_ms, fault));
+            let mut at_ms = 0;
+            for _ in 0..self.rng.range(1, 2) {
+                let direction = self.direction();
+                let fault = if self.rng.chance(600) {
+                    Fault::Isolate { target, direction }
+                } else {
+                    self.server_fault(target)
+                };
+                // The longest faults end the follower's role.
+                let for_ms = self
+                    .rng
+                    .log_range(timing.tick_ms.div_ceil(2), 2 * sync_limit_ms);
+                let planned = PlannedFault::new(at_ms, for_ms, fault);
+                at_ms = self.time_after(&planned);
+                plan.push(planned);
+            }
         }
         let target = Target::Leader;
         let direction = self.direction();

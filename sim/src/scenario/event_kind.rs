@@ -1,11 +1,13 @@
 //! The kinds of event at which a fault can begin.
 //!
-//! The kinds are derived from the lists of probes, messages, disk operations and files, so that a new
+//! The kinds are derived from the lists of probes, messages, requests, disk operations and files, so that a new
 //! probe or message can trigger faults without a change here.
 
 use super::targets::{LOG_PREFIX, SNAPSHOT_PREFIX};
 use gamekeeper_core::base::Probe;
+use gamekeeper_core::proto::OpCode;
 use gamekeeper_runner::plan::DiskOperation;
+use gamekeeper_workload::actions::request_types;
 use std::fmt;
 use strum::VariantArray;
 
@@ -16,6 +18,10 @@ pub enum EventKind {
     Probe(Probe),
     Sent(MessageKind),
     Received(MessageKind),
+    /// A client's request has reached the server.
+    Request(OpCode),
+    /// The same, for the handshake of an existing session.
+    Reconnect,
     /// A disk operation has been submitted. An operation on the whole directory has no file.
     Disk(DiskOperation, Option<FileKind>),
     /// The same, by a server that does not serve yet. The operations of a serving server are so
@@ -138,6 +144,8 @@ impl EventKind {
         all.extend(Probe::ALL.iter().copied().map(EventKind::Probe));
         all.extend(messages.clone().map(EventKind::Sent));
         all.extend(messages.map(EventKind::Received));
+        all.extend(request_types().map(EventKind::Request));
+        all.push(EventKind::Reconnect);
         for &operation in DiskOperation::VARIANTS {
             let files = if operation.has_file() {
                 FileKind::VARIANTS.iter().copied().map(Some).collect()
@@ -167,6 +175,8 @@ impl fmt::Display for EventKind {
             EventKind::Probe(probe) => write!(f, "{probe}"),
             EventKind::Sent(message) => write!(f, "sent {message}"),
             EventKind::Received(message) => write!(f, "received {message}"),
+            EventKind::Request(op) => write!(f, "request {op:?}"),
+            EventKind::Reconnect => write!(f, "request Reconnect"),
             EventKind::Disk(operation, Some(file)) => write!(f, "{operation} {file}"),
             EventKind::Disk(operation, None) => write!(f, "{operation}"),
             EventKind::EarlyDisk(stage, operation, file) => {

@@ -11,7 +11,7 @@ use gamekeeper_world::random::{RandomStream, fork};
 /// Share of the seeds that have an operator plan, unless their profile is calm.
 const OPERATED_PERMILLE: u64 = 800;
 /// Share of the operator plans whose run has no warm-up.
-const NO_WARMUP_PERMILLE: u64 = 400;
+const NO_WARMUP_PERMILLE: u64 = 120;
 /// Share of the operator plans that have upgrades.
 const UPGRADE_PERMILLE: u64 = 400;
 /// Share of the operator plans that replace all disks.

@@ -31,6 +31,7 @@ const UNMOUNTED_LOGS_PERMILLE: u64 = 40;
 const LOST_LOG_PERMILLE: u64 = 250;
 const SLOW_NETWORK_PERMILLE: u64 = 100;
 const REPEATED_PERMILLE: u64 = 50;
+const STANDBY_PERMILLE: u64 = 700;
 const SWARM_PERMILLE: u64 = 500;
 /// The probability that a run with a swarm gets one of [`INTERLEAVINGS`], if it has room for it.
 const INTERLEAVING_PERMILLE: u64 = 600;
@@ -255,6 +256,9 @@ pub(super) fn apply(
             }
         }
         add_clients(scenario, rng);
+        if !file.has_key("plan") {
+            add_standbys(scenario);
+        }
     }
     // The times in a file's plans are not scaled, so neither is the phase that contains them.
     let fixed_times = ["phases.faults_ms", "plan", "operator.plan"];
@@ -328,7 +332,21 @@ pub(super) fn fit_cluster(scenario: &mut Scenario, file: &ScenarioFile, features
         scenario.phases.warmup_ms = 1;
     } else if !is_warmup_fixed {
         scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(import_ms);
+        if scenario.phases.warmup_ms > 1 && !file.has_key("plan") {
+            let data_ms = import_ms + first_data_ms(scenario);
+            scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(data_ms);
+        }
     }
+}
+
+/// The time in which servers start and elect a leader, and clients open sessions and create nodes.
+fn first_data_ms(scenario: &Scenario) -> u64 {
+    let timing = &scenario.settings.timing;
+    let delays = Delays::of(scenario);
+    timing.recovery_ms_max
+        + timing.notify_wait_ms_max
+        + delays.failover_ms()
+        + 2 * delays.response_ms()
 }
 
 /// An upper bound for the time that prepares the disks.
@@ -575,6 +593,31 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     }
 }
 
+/// Gives most storms clients that hold state through the faults, and one that changes what they watch.
+fn add_standbys(scenario: &mut Scenario) {
+    let rng = &mut fork(scenario.seed, "standbys");
+    if scenario.settings.has(Feature::Idle) || !rng.chance(STANDBY_PERMILLE) {
+        return;
+    }
+    let faults_ms = scenario.phases.faults_ms;
+    let standbys = Workload {
+        kind: WorkloadKind::Standby,
+        clients: rng.range(2, 3),
+        think_ms_min: faults_ms / 20,
+        think_ms_max: 1 + faults_ms / rng.log_range(1, 4),
+        value_bytes_max: 8,
+        ..Workload::default()
+    };
+    let changes = Workload {
+        kind: WorkloadKind::Changes,
+        clients: 1,
+        think_ms_min: 1,
+        think_ms_max: 1 + faults_ms / rng.log_range(10, 60),
+        ..standbys.clone()
+    };
+    scenario.settings.workloads.extend([standbys, changes]);
+}
+
 pub(super) fn production() -> ServerConfig {
     ServerConfig::new(ServerId(1), Members::default(), PRODUCTION_TICK_MS, 1)
 }
@@ -773,6 +816,10 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         plan.extend(generate_lasting_condition(scenario));
     }
     plan.extend(super::triggers::generate(scenario, usual.phases.faults_ms));
+    plan.extend(super::triggers::generate_client_actions(
+        scenario,
+        usual.phases.faults_ms,
+    ));
     plan.retain(|planned| planned.at_ms + planned.delay_ms() < faults_ms);
     plan.sort_by_key(|planned| planned.at_ms);
     plan

@@ -26,6 +26,8 @@ const HOSTILE: &str = "raw";
 
 /// Share of the seeds whose kernel can cap TCP's back-off.
 const CAPPED_BACKOFF_PERMILLE: u64 = 400;
+/// Share of the storms with generated plans whose faults wait for a stalled server.
+const FAULTS_WAIT_PERMILLE: u64 = 750;
 /// Share of the seeds in which a client logs in with DIGEST-MD5.
 const LOGINS_PERMILLE: u64 = 200;
 /// Share of the seeds in which a client reads slowly through a proxy.
@@ -49,6 +51,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         sizes: sizes(&mut fork(seed, "sizes")),
         peer_links: PeerLinks::default(),
         capped_backoff: fork(seed, "kernel").chance(CAPPED_BACKOFF_PERMILLE),
+        faults_wait: false,
         workloads: workloads(seed),
         operator: operator_plan::generate_files(seed),
         probes: Vec::new(),
@@ -72,6 +75,14 @@ pub(crate) fn params(scenario: &Scenario) -> SystemParams {
         election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
         loses_power_often: false,
         crash_points: &super::targets::CRASH_POINTS,
+    }
+}
+
+/// Decides whether the faults of a storm wait. The times that a file gives stay exact.
+pub(super) fn choose_waiting(scenario: &mut Scenario, file: &ScenarioFile) {
+    let explicit = ["faults_wait", "plan", "operator.plan"];
+    if !explicit.iter().any(|key| file.has_key(key)) {
+        scenario.settings.faults_wait = fork(scenario.seed, "waiting").chance(FAULTS_WAIT_PERMILLE);
     }
 }
 

@@ -27,6 +27,10 @@ pub struct Settings {
     /// Whether the kernel lets the servers cap TCP's back-off on their links, as Linux 6.15 does.
     #[serde(default)]
     pub capped_backoff: bool,
+    /// Whether the plans of the nemesis and the operator wait while a healthy quorum or learner makes no
+    /// progress.
+    #[serde(default)]
+    pub faults_wait: bool,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
     /// The probes that a run must reach in order to have tested what the scenario is about.
@@ -135,6 +139,9 @@ impl fmt::Display for Settings {
             s.proposals_max,
             s.conn_requests_max
         )?;
+        if self.faults_wait {
+            writeln!(f, "waiting    a stalled server postpones the plan")?;
+        }
         if self.capped_backoff {
             writeln!(f, "tcp        back-off between servers capped at 1 s")?;
         }

@@ -347,7 +347,10 @@ fn most_storms_have_an_operator_and_every_size_occurs() {
         .filter(|s| !s.settings.operator.plan.is_empty());
     assert!(operated.clone().count() >= 170);
     assert!((1..=7).all(|voters| operated.clone().any(|s| s.cluster.voters == voters)));
-    assert!(operated.filter(|s| s.phases.warmup_ms == 1).count() >= 50);
+    let bootstrapping = operated.filter(|s| s.phases.warmup_ms == 1).count();
+    assert!((10..=50).contains(&bootstrapping), "{bootstrapping}");
+    let waiting = scenarios.iter().filter(|s| s.settings.faults_wait).count();
+    assert!((150..300).contains(&waiting), "{waiting}");
 }
 
 #[test]

@@ -7,8 +7,10 @@
 //!
 //! All random choices come from the actor's own stream.
 
-use crate::application::Application;
+use crate::actions::{ActionReceiver, ClientAction};
+use crate::application::{Application, Interest};
 use crate::chroot::Chroot;
+use crate::kinds::swarm::send_burst;
 use crate::recorder::Recorder;
 use crate::requests::{self, Mode};
 use crate::run::ClientTask;
@@ -20,12 +22,13 @@ use gamekeeper_client::{
 };
 use gamekeeper_protocol::ids::SessionId;
 use gamekeeper_protocol::{ErrorCode, FRAME_BYTES_MAX, Request, WriteRequest};
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Either, Runtime, race};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use std::net::SocketAddr;
 use std::ops::AddAssign;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -106,6 +109,8 @@ pub(crate) struct Actor<R: Runtime> {
     pub(crate) servers: Vec<Server>,
     pub(crate) recorder: Recorder,
     stop: Stop,
+    actions: ActionReceiver,
+    pub(crate) has_sent_burst: bool,
     session: Option<(Client, Events)>,
     /// The history process of the first session.
     first_process: Option<u32>,
@@ -120,6 +125,10 @@ impl<R: Runtime> Actor<R> {
     pub(crate) fn new(task: ClientTask<R>) -> Actor<R> {
         Actor {
             time_limit: TimeLimit::new(task.rt.clone()),
+            actions: task
+                .actions
+                .subscribe(task.recorder.address, task.spec.kind),
+            has_sent_burst: false,
             rt: task.rt,
             spec: task.spec,
             rng: task.rng,
@@ -167,12 +176,34 @@ impl<R: Runtime> Actor<R> {
 
     /// Like [`Actor::think`], with a pause that the caller chooses.
     pub(crate) async fn think_for(&mut self, pause: Duration) {
-        self.rt.sleep_until(self.rt.now().mono + pause).await;
+        let until = self.rt.now().mono + pause;
+        while let Either::Second(action) =
+            race(self.rt.sleep_until(until), self.actions.next()).await
+        {
+            self.perform(action).await;
+        }
         let roams =
             self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
-        if roams && let Some((client, _)) = &self.session {
-            // Ignore the error: if the session has ended, the actor opens a new one for its next
-            // request.
+        if roams {
+            self.switch_server().await;
+        }
+    }
+
+    async fn perform(&mut self, action: ClientAction) {
+        // The action was meant for a connection that has ended.
+        if self.session_id().is_none() {
+            return;
+        }
+        match action {
+            ClientAction::Burst(op) => send_burst(self, op).await,
+            ClientAction::Disconnect => self.switch_server().await,
+            ClientAction::CloseSession => self.close().await,
+        }
+    }
+
+    async fn switch_server(&mut self) {
+        if let Some((client, _)) = &self.session {
+            // If the session has ended, the actor opens a new one for its next request.
             let _over = client.switch_server().await;
         }
     }
@@ -186,9 +217,14 @@ impl<R: Runtime> Actor<R> {
     /// A value that is unique within the run: workload, client and serial number, padded to a
     /// random length.
     pub(crate) fn value(&mut self) -> Bytes {
+        self.value_up_to(self.spec.value_bytes_max)
+    }
+
+    /// Like [`Actor::value`], with a limit that the caller chooses.
+    pub(crate) fn value_up_to(&mut self, bytes_max: u32) -> Bytes {
         let serial = self.serial();
         let label = format!("{:?}-{}-{serial}", self.spec.kind, self.index);
-        let longest = (self.spec.value_bytes_max as usize).max(label.len());
+        let longest = (bytes_max as usize).max(label.len());
         let length = self.rng.random_range(label.len()..=longest);
         let mut value = label.into_bytes();
         value.resize(length, b'.');
@@ -203,14 +239,17 @@ impl<R: Runtime> Actor<R> {
         self.rng.random_range(0..self.spec.keys)
     }
 
+    /// True if the actor has a session that has not ended, whether or not it is connected.
+    pub(crate) fn has_session(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_some_and(|(client, _)| !client.state().is_over())
+    }
+
     /// Returns the client of the current session, first opening a new session if there is no live
     /// one. Returns `None` if the client is not connected yet; the caller then pauses and retries.
     pub(crate) async fn attached(&mut self) -> Option<Client> {
-        if self
-            .session
-            .as_ref()
-            .is_none_or(|(c, _)| c.state().is_over())
-        {
+        if !self.has_session() {
             self.open();
         }
         let (client, _) = self.session.as_ref()?;
@@ -220,13 +259,18 @@ impl<R: Runtime> Actor<R> {
         matches!(state, State::Connected { .. }).then_some(client)
     }
 
-    async fn send(&mut self, client: &Client, request: Request) -> Result<InFlight, ClientError> {
+    async fn send(
+        &mut self,
+        client: &Client,
+        request: Request,
+        interest: Interest,
+    ) -> Result<InFlight, ClientError> {
         let request = self.root.outward(request);
         // Every value fits a frame, but several may not. The library must not send such a request.
         let is_too_large = matches!(request, Request::Write(WriteRequest::Multi(_)))
             && request.frame(0).len() > FRAME_BYTES_MAX;
         if !is_too_large {
-            self.application.record_request(request.clone());
+            self.application.record_request(request.clone(), interest);
         }
         client.send(request).await
     }
@@ -304,7 +348,7 @@ impl<R: Runtime> Actor<R> {
         };
         let mut flights = Vec::new();
         for request in requests {
-            if let Ok(flight) = self.send(&client, request).await {
+            if let Ok(flight) = self.send(&client, request, Interest::Awaited).await {
                 flights.push(flight);
             }
         }
@@ -398,7 +442,7 @@ impl<R: Runtime> Actor<R> {
             if !waits && self.ops.is_multiple_of(WATCHED_EVERY) {
                 requests::set_watch(&mut request);
             }
-            match self.send(&client, request).await {
+            match self.send(&client, request, Interest::Awaited).await {
                 Ok(flight) => flights.push(flight),
                 Err(_) => break,
             }
@@ -407,13 +451,29 @@ impl<R: Runtime> Actor<R> {
         flights
     }
 
+    /// Sends requests on the current session. Only the history records their outcomes.
+    pub(crate) async fn send_and_forget(&mut self, requests: Vec<Request>) {
+        let Some((client, _)) = &self.session else {
+            return;
+        };
+        let client = client.clone();
+        for request in requests {
+            if self
+                .send(&client, request, Interest::Discarded)
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
     /// Waits for the outcomes in order. If one times out, abandons the session and omits the rest.
     pub(crate) async fn await_outcomes(&mut self, flights: Vec<InFlight>) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(flights.len());
         let mut waiting = flights.len() as u64;
         for flight in flights {
-            let request_timeout = self.request_timeout_ms();
-            let Some(outcome) = self.time_limit.run(request_timeout, flight.outcome()).await else {
+            let Some(outcome) = self.await_outcome(flight).await else {
                 tracing::warn!(kind = ?self.spec.kind, index = self.index, "request timed out; abandoning the session");
                 self.stats.timed_out += 1;
                 self.stats.unknown += waiting;
@@ -426,6 +486,19 @@ impl<R: Runtime> Actor<R> {
             outcomes.push(outcome.map(inward));
         }
         outcomes
+    }
+
+    /// Waits for an outcome, and performs the plan's actions meanwhile. Returns `None` on a timeout.
+    async fn await_outcome(&mut self, flight: InFlight) -> Option<Outcome> {
+        let request_timeout = self.request_timeout_ms();
+        let mut outcome = pin!(flight.outcome());
+        loop {
+            let next = race(outcome.as_mut(), self.actions.next());
+            match self.time_limit.run(request_timeout, next).await? {
+                Either::First(outcome) => return Some(outcome),
+                Either::Second(action) => self.perform(action).await,
+            }
+        }
     }
 
     /// True if the current session has added this digest credential.

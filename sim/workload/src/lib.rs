@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`spec`] | the specification of a workload |
 //! | [`mod@run`] | runs the clients of a workload |
+//! | [`actions`] | what a plan can make a running client do |
 //! | `actor` | one client |
 //! | `application` | checks the client library against what the application submitted |
 //! | `time_limit` | timeouts for a client's waits |
@@ -17,6 +18,7 @@
 //! | [`convert`] | from the client's types to the checker's |
 //! | [`final_reads`](mod@final_reads) | reads all data from all servers at the end |
 
+pub mod actions;
 mod actor;
 mod application;
 pub mod chroot;
@@ -29,6 +31,7 @@ pub mod run;
 pub mod spec;
 mod time_limit;
 
+pub use actions::{ActionSender, ClientAction};
 pub use actor::{Server, Stats, Stop};
 pub use chroot::Chroot;
 pub use final_reads::{FinalReads, final_reads, final_reads_below};

@@ -30,6 +30,10 @@ pub enum WorkloadKind {
     Bursts,
     /// Recursive watchers of a subtree that changes in bulk.
     Caches,
+    /// Sets up watches, an ephemeral node and credentials, stays idle, and then verifies them.
+    Standby,
+    /// Changes the nodes that standbys watch. Gamekeeper only.
+    Changes,
     /// Only reads.
     Reader,
     /// Only reads, each after a `sync`.

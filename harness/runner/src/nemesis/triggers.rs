@@ -138,6 +138,15 @@ impl Triggers {
         fired
     }
 
+    /// Ignores the events of an interval that begins now, and postpones the rest of the fault phase.
+    pub fn postpone(&mut self, wait_ns: Range<u64>) {
+        let by_ns = wait_ns.end - wait_ns.start;
+        self.fault_phase_ns = wait_ns.end..self.fault_phase_ns.end + by_ns;
+        for waiting in self.kinds.iter_mut().flat_map(|kind| &mut kind.waiting) {
+            waiting.armed_ns += by_ns;
+        }
+    }
+
     pub fn add_to(&self, outcome: &mut Outcome) {
         outcome.triggers = self.outcomes.clone();
         for kind in self.kinds.iter().filter(|kind| kind.occurred > 0) {

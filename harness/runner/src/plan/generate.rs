@@ -288,6 +288,7 @@ impl PlanGenerator {
             | Fault::BitRot { .. }
             | Fault::CorruptFiles { .. }
             | Fault::Terminate { .. }
+            | Fault::ClientAction { .. }
             | Fault::Action { .. }
             | Fault::LostReply {}
             | Fault::WallJump { .. } => 0,
@@ -459,6 +460,7 @@ impl PlanGenerator {
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Rollback
+            | FaultKind::ClientAction
             | FaultKind::Action => unreachable!("`{kind}` has no weight"),
         }
     }

@@ -451,6 +451,9 @@ pub enum Fault {
     /// Rolls a disk back (row D16), for negative scenarios only. At the end of the duration the
     /// machine loses power and restarts with the disk as it was at the start of the fault.
     Rollback { target: Target },
+    /// Makes clients of a server perform an action that the system defines. It is planned like a
+    /// fault, but it is ordinary use and excuses nothing.
+    ClientAction { target: Target, action: String },
     /// An operator action that the system defines.
     Action {
         name: String,
@@ -498,6 +501,7 @@ impl FaultKind {
         matches!(
             self,
             FaultKind::BreakConnections
+                | FaultKind::ClientAction
                 | FaultKind::HalfOpen
                 | FaultKind::LostReply
                 | FaultKind::Terminate
@@ -517,6 +521,7 @@ impl FaultKind {
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Action
+            | FaultKind::ClientAction
             | FaultKind::JournalStall
             | FaultKind::ZeroedAppend
             | FaultKind::Stall
@@ -568,6 +573,10 @@ impl Fault {
         self.into()
     }
 
+    pub fn is_client_action(&self) -> bool {
+        self.kind() == FaultKind::ClientAction
+    }
+
     /// The `mode` of the kinds that have one.
     pub fn kill_mode_mut(&mut self) -> Option<&mut KillMode> {
         match self {
@@ -600,6 +609,7 @@ impl Fault {
             | Fault::PartitionClients { .. } => Family::Partition,
             Fault::LatencySpike { .. }
             | Fault::Clog { .. }
+            | Fault::ClientAction { .. }
             | Fault::BreakConnections { .. }
             | Fault::LostReply {}
             | Fault::HalfOpen { .. }
@@ -722,6 +732,7 @@ impl Fault {
             | Fault::WallJump { target, .. }
             | Fault::Drift { target, .. }
             | Fault::Action { target, .. }
+            | Fault::ClientAction { target, .. }
             | Fault::Rollback { target } => vec![target],
         }
     }

@@ -377,6 +377,7 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::LoseLog { .. }
         | Fault::ReplaceDisk { .. }
         | Fault::Rollback { .. }
+        | Fault::ClientAction { .. }
         | Fault::Action { .. } => {}
     }
 }
@@ -460,6 +461,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::HalfOpen { .. }
         | Fault::Kill { .. }
         | Fault::Terminate { .. }
+        | Fault::ClientAction { .. }
         | Fault::Action { .. }
         | Fault::KillAll { .. }
         | Fault::CrashLoop { .. }

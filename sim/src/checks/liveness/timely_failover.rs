@@ -40,7 +40,8 @@ struct Failover {
     leader: ServerId,
     epoch: Epoch,
     since_ns: u64,
-    healed_ns: u64,
+    /// The index of the leader's fault, whose end a waiting plan postpones.
+    cause: usize,
     voters: Vec<ServerId>,
     exemptions: ExemptionSet,
 }
@@ -60,7 +61,7 @@ impl Check for TimelyFailover {
                 let known = std::mem::replace(&mut self.known_causes, model.causes().len());
                 match &model.causes()[known..] {
                     causes if causes.iter().all(spares_voters) => {}
-                    [cause] => self.failover = self.begin(cause, model),
+                    [_] => self.failover = self.begin(known, model),
                     _ => self.failover = None,
                 }
                 self.failover
@@ -78,7 +79,7 @@ impl TimelyFailover {
         let Some(failover) = &self.failover else {
             return;
         };
-        let until_ns = now_ns.min(failover.healed_ns);
+        let until_ns = now_ns.min(model.causes()[failover.cause].healed_ns);
         let is_in_time = until_ns <= failover.since_ns + model.health().bounds.failover_ns;
         let progress = model.progress();
         let leadership = model.servers().leadership();
@@ -104,8 +105,9 @@ impl TimelyFailover {
         self.failover = None;
     }
 
-    /// Starts the deadline if `cause` is a failure of the leader.
-    fn begin(&self, cause: &Cause, model: &ClusterModel) -> Option<Failover> {
+    /// Starts the deadline if the cause at `index` is a failure of the leader.
+    fn begin(&self, index: usize, model: &ClusterModel) -> Option<Failover> {
+        let cause = &model.causes()[index];
         let (leader, epoch) = self.leadership?;
         let is_failure = matches!(
             cause.kind,
@@ -144,7 +146,7 @@ impl TimelyFailover {
             leader,
             epoch,
             since_ns: cause.start_ns,
-            healed_ns: cause.healed_ns,
+            cause: index,
             voters,
             exemptions: bounds.timing_exemption() | Exemption::RecentFault.when(!is_ready),
         })

@@ -12,5 +12,6 @@ mod gapless_segment;
 mod last_copy_is_kept;
 mod log_writes;
 mod repair_needs_quorum;
+mod snapshot_content;
 mod snapshots;
 mod stuck_disk_serves;

@@ -9,6 +9,7 @@ use gamekeeper_core::base::{
 };
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::proto::{Acl, Id};
+use gamekeeper_core::service::database::Database;
 use gamekeeper_world::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -95,6 +96,10 @@ impl Internals for FakeServer {
     fn inventory(&self, tables: Tables) -> Inventory {
         let entries = self.entries.iter().filter(|(it, _)| *it == tables);
         Inventory(entries.map(|(_, owner)| ("table", *owner)).collect())
+    }
+
+    fn copy_database(&self) -> Database {
+        Database::new()
     }
 
     fn has_session(&self, session: SessionId) -> bool {

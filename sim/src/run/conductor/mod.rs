@@ -6,6 +6,7 @@
 
 mod full_disk;
 mod incident;
+mod waiting;
 
 use super::commands::{Commands, Signal};
 use super::crash_points::ProcessSignals;
@@ -14,6 +15,7 @@ use super::file_faults::FileFaults;
 use super::hosts::{ClientMain, ClientResults, WorldBuilder};
 use super::operator::{Controls, Operator};
 use super::stream::Stream;
+use super::trigger_events::TriggerEvents;
 use crate::model::observation::{Fact, Retransmission, Route, Tick};
 use crate::model::retention::find_unpurged;
 use crate::scenario::{
@@ -29,7 +31,7 @@ use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::SESSIONLESS_CONN_MS_MAX;
 use gamekeeper_core::proto::{Acl, CreateMode};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::seconds;
+use gamekeeper_reports::rundir::{PlanWaits, seconds};
 use gamekeeper_runner::nemesis::{FaultCounts, Nemesis, WorldFaultInjector};
 use gamekeeper_runtime::{Either, Runtime, race};
 use gamekeeper_workload::{FinalReads, Recorder, Server, Stats, Stop, TTL_MS_MAX, final_reads};
@@ -61,6 +63,12 @@ pub(super) struct Conductor {
     nemesis: Nemesis,
     injector: WorldFaultInjector<FileFaults>,
     operator: Operator,
+    triggers: TriggerEvents,
+    waits: Arc<Mutex<PlanWaits>>,
+    /// Whether a stall can still postpone the plan, and whether one does so now.
+    may_wait: bool,
+    /// The server for which the plan is waiting.
+    awaited: Option<ServerId>,
     divergence: DivergencePhase,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
@@ -110,11 +118,15 @@ impl Conductor {
         let params = scenario::params(&scenario);
         Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
+            triggers: builder.triggers.clone(),
+            waits: builder.waits.clone(),
+            may_wait: scenario.settings.faults_wait,
+            awaited: None,
             divergence: DivergencePhase::new(builder.clone(), &servers),
             nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
-                FileFaults::new(stream.clone(), signals),
+                FileFaults::new(stream.clone(), builder.actions.clone(), signals),
                 servers.clone(),
                 clients.clone(),
                 drifts,
@@ -139,7 +151,6 @@ impl Conductor {
 
     /// Runs all phases. Stops early if an invariant is violated.
     pub(super) async fn run(&mut self) {
-        let phases = self.scenario.phases;
         for host in self.servers.iter().chain(&self.clients) {
             self.world.start(*host);
         }
@@ -148,8 +159,15 @@ impl Conductor {
         for spare in &self.servers[self.scenario.cluster.members().into()..] {
             self.world.crash(*spare);
         }
-        let faults_end_ns = (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
-        self.run_until(faults_end_ns).await;
+        loop {
+            let end_ns = self.faults_end_ns();
+            self.run_until(end_ns).await;
+            if self.faults_end_ns() == end_ns {
+                break;
+            }
+        }
+        self.may_wait = false;
+        self.awaited = None;
         if self.stream.is_violated() || !self.run_incident().await {
             return;
         }
@@ -333,6 +351,7 @@ impl Conductor {
             self.operator.step(&mut Controls {
                 nemesis: &mut self.nemesis,
                 injector: &mut self.injector,
+                is_plan_waiting: self.awaited.is_some(),
             });
             self.report_causes();
             let due = [self.nemesis.next_ns(), self.operator.next_ns()];
@@ -344,6 +363,9 @@ impl Conductor {
                     next_ns = next_ns.min(pending.due_ns);
                 }
                 self.tick(retransmissions);
+            }
+            if let Some(review_ns) = self.review_stalls(now_ns) {
+                next_ns = next_ns.min(review_ns);
             }
             let _woken = race(self.commands.woken(), self.world.sleep_until_ns(next_ns)).await;
         }

@@ -27,7 +27,7 @@ use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
 use gamekeeper_runner::plan::{Fault, KillMode, PlannedFault, Target};
 use gamekeeper_workload::Recorder;
-use gamekeeper_world::HostId;
+use gamekeeper_world::{HostId, lock};
 use std::collections::VecDeque;
 use std::ops::Deref;
 
@@ -40,6 +40,8 @@ const POSTPONE_MS_MAX: u64 = 4_000;
 pub struct Controls<'c> {
     pub nemesis: &'c mut Nemesis,
     pub injector: &'c mut dyn FaultInjector,
+    /// The plan waits for a stalled server, which the operator must not heal.
+    pub is_plan_waiting: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -120,6 +122,20 @@ enum Step {
     LimitDisk(ServerId, Option<(u64, u64)>),
     /// Waits until no leader rejects writes that grow the data.
     AwaitGrowth,
+}
+
+impl Step {
+    fn may_end_stall(&self) -> bool {
+        matches!(
+            self,
+            Step::Stop(_)
+                | Step::Start(_)
+                | Step::Failover
+                | Step::Inject(..)
+                | Step::CorruptLeader(_)
+                | Step::Reconfig(_)
+        )
+    }
 }
 
 pub struct Operator {
@@ -222,11 +238,12 @@ impl Operator {
     pub fn step(&mut self, controls: &mut Controls<'_>) {
         loop {
             if let Some(step) = self.steps.pop_front() {
-                if !self.perform(&step, controls) {
+                let must_wait = controls.is_plan_waiting && step.may_end_stall();
+                if must_wait || !self.perform(&step, controls) {
                     return self.steps.push_front(step);
                 }
                 self.since_ns = self.now_ns();
-            } else if !self.begin_action(controls) {
+            } else if controls.is_plan_waiting || !self.begin_action(controls) {
                 return;
             }
         }
@@ -254,7 +271,9 @@ impl Operator {
 
     fn due_ns(&self, planned: &PlannedAction) -> u64 {
         let warmup_ms = self.builder.scenario.phases.warmup_ms;
-        self.since_ns.max((warmup_ms + planned.at_ms) * NS_PER_MS)
+        let waited_ns = lock(&self.builder.waits).total_ns();
+        self.since_ns
+            .max((warmup_ms + planned.at_ms) * NS_PER_MS + waited_ns)
     }
 
     /// Begins or skips the next action. Returns false if there is nothing to do yet.
@@ -325,7 +344,9 @@ impl Operator {
     fn perform(&mut self, step: &Step, controls: &mut Controls<'_>) -> bool {
         let waited_ms = (self.now_ns() - self.since_ns) / NS_PER_MS;
         let is_over = self.wait_ms(step).is_some_and(|ms| waited_ms >= ms);
-        let Controls { nemesis, injector } = controls;
+        let Controls {
+            nemesis, injector, ..
+        } = controls;
         match step {
             Step::Stop(server) => {
                 let world = &self.builder.world;

@@ -17,7 +17,8 @@ mod reader;
 mod register;
 mod sessions;
 mod slow;
-mod swarm;
+mod standby;
+pub(crate) mod swarm;
 mod watches;
 
 use crate::actor::Actor;
@@ -34,6 +35,8 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Multi => multi::work(actor).await,
         WorkloadKind::Acls => acls::work(actor).await,
         WorkloadKind::Swarm => swarm::work(actor).await,
+        WorkloadKind::Standby => standby::work(actor).await,
+        WorkloadKind::Changes => standby::change(actor).await,
         WorkloadKind::Bursts => bursts::work(actor).await,
         WorkloadKind::Caches => caches::work(actor).await,
         WorkloadKind::Reader | WorkloadKind::SyncReader => reader::work(actor).await,

@@ -250,6 +250,7 @@ async fn client_stops_without_servers() {
         rng,
         recorder,
         stop: stop.clone(),
+        actions: Default::default(),
     });
     stop.set();
     let stats = client.await;

@@ -6,11 +6,12 @@ use crate::actor::Actor;
 use crate::kinds::acls::USERS;
 use crate::kinds::mix::TTL_MS_MAX;
 use crate::requests::{self, Mode};
+use crate::spec::WorkloadSpec;
 use bytes::Bytes;
 use gamekeeper_checker::history::digest_identity;
 use gamekeeper_protocol::{
-    Acl, AddWatchMode, CreateMode, CreateOp, CreateRequest, MultiOp, MultiResult, ReadRequest,
-    Request, Response, SetDataRequest, WatcherType, WriteRequest, perms,
+    Acl, AddWatchMode, CreateMode, CreateOp, CreateRequest, MultiOp, MultiResult, OpCode,
+    ReadRequest, Request, Response, SetDataRequest, WatcherType, WriteRequest, perms,
 };
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
@@ -19,6 +20,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 const ROOT: &str = "/swarm";
+/// The subtree in which standbys, their changes and the bursts of all workloads meet.
+pub(crate) const SHARED_ROOT: &str = "/shared";
+const SHARED_KEYS: u32 = 3;
 /// The last part of the path in a sequential create.
 const SEQUENTIAL: &str = "-s";
 /// A client deletes its oldest sequential nodes beyond this number, so that the tree stays small.
@@ -77,8 +81,54 @@ enum Scheme {
     Unmatched,
 }
 
+// The options that are listed twice are those without which the others test little.
+const CLASSES: &[Class] = &[
+    Class::Write,
+    Class::Write,
+    Class::Read,
+    Class::SyncedRead,
+    Class::Watch,
+];
+const WRITES: &[Write] = &[
+    Write::Create,
+    Write::Create,
+    Write::Delete,
+    Write::SetData,
+    Write::SetAcl,
+    Write::Multi,
+];
+const READS: &[Read] = &[
+    Read::Exists,
+    Read::Data,
+    Read::Data,
+    Read::Children,
+    Read::Children2,
+    Read::Acl,
+    Read::Multi,
+    Read::Ephemerals,
+    Read::Descendants,
+    Read::WhoAmI,
+    Read::Sync,
+];
+const LIFETIMES: &[Lifetime] = &[
+    Lifetime::Persistent,
+    Lifetime::Ephemeral,
+    Lifetime::Container,
+    Lifetime::Ttl,
+];
+const SCHEMES: &[Scheme] = &[
+    Scheme::World,
+    Scheme::Digest,
+    Scheme::Auth,
+    Scheme::Ip,
+    Scheme::Unmatched,
+];
+
 /// The weights of a workload, and what one of its clients knows of the tree.
-pub(super) struct Generator {
+pub(crate) struct Generator {
+    root: &'static str,
+    keys: u32,
+    value_bytes_max: u32,
     classes: Weights<Class>,
     writes: Weights<Write>,
     reads: Weights<Read>,
@@ -98,55 +148,16 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    pub(super) fn sample(rng: &mut ChaCha8Rng) -> Generator {
-        // The options that are listed twice are those without which the others test little.
-        let classes = [
-            Class::Write,
-            Class::Write,
-            Class::Read,
-            Class::SyncedRead,
-            Class::Watch,
-        ];
-        let writes = [
-            Write::Create,
-            Write::Create,
-            Write::Delete,
-            Write::SetData,
-            Write::SetAcl,
-            Write::Multi,
-        ];
-        let reads = [
-            Read::Exists,
-            Read::Data,
-            Read::Data,
-            Read::Children,
-            Read::Children2,
-            Read::Acl,
-            Read::Multi,
-            Read::Ephemerals,
-            Read::Descendants,
-            Read::WhoAmI,
-            Read::Sync,
-        ];
-        let lifetimes = [
-            Lifetime::Persistent,
-            Lifetime::Ephemeral,
-            Lifetime::Container,
-            Lifetime::Ttl,
-        ];
-        let schemes = [
-            Scheme::World,
-            Scheme::Digest,
-            Scheme::Auth,
-            Scheme::Ip,
-            Scheme::Unmatched,
-        ];
+    pub(super) fn sample(rng: &mut ChaCha8Rng, spec: &WorkloadSpec) -> Generator {
         Generator {
-            classes: Weights::sample(rng, &classes),
-            writes: Weights::sample(rng, &writes),
-            reads: Weights::sample(rng, &reads),
-            lifetimes: Weights::sample(rng, &lifetimes),
-            schemes: Weights::sample(rng, &schemes),
+            root: ROOT,
+            keys: spec.keys,
+            value_bytes_max: spec.value_bytes_max,
+            classes: Weights::sample(rng, CLASSES),
+            writes: Weights::sample(rng, WRITES),
+            reads: Weights::sample(rng, READS),
+            lifetimes: Weights::sample(rng, LIFETIMES),
+            schemes: Weights::sample(rng, SCHEMES),
             watch_percent: pick(rng, &[0, 20, 80]),
             sequential_percent: pick(rng, &[0, 10, 40]),
             conditional_percent: pick(rng, &[0, 20, 70]),
@@ -157,6 +168,53 @@ impl Generator {
             versions: BTreeMap::new(),
             sequential_nodes: VecDeque::new(),
         }
+    }
+
+    /// Creates a generator of every type of request for [`SHARED_ROOT`]. Its values are short, and it
+    /// creates no sequential node, so the subtree stays small.
+    pub(crate) fn shared() -> Generator {
+        Generator {
+            root: SHARED_ROOT,
+            keys: SHARED_KEYS,
+            value_bytes_max: 0,
+            classes: Weights::uniform(CLASSES),
+            writes: Weights::uniform(WRITES),
+            reads: Weights::uniform(READS),
+            lifetimes: Weights::uniform(LIFETIMES),
+            schemes: Weights::uniform(SCHEMES),
+            watch_percent: 50,
+            sequential_percent: 0,
+            conditional_percent: 10,
+            restricted_percent: 25,
+            repeat_percent: 50,
+            bulk_parent: SHARED_ROOT.into(),
+            last_path: format!("{SHARED_ROOT}/k0"),
+            versions: BTreeMap::new(),
+            sequential_nodes: VecDeque::new(),
+        }
+    }
+
+    /// Generates a request of any type.
+    pub(super) fn request<R: Runtime>(&mut self, actor: &mut Actor<R>) -> Request {
+        match self.classes.choose(&mut actor.rng) {
+            Class::Write => self.write(actor),
+            Class::Read | Class::SyncedRead => self.read(actor),
+            Class::Watch => self.manage_watch(actor),
+        }
+    }
+
+    /// Generates a request of a type that the weights include.
+    pub(super) fn request_of<R: Runtime>(&mut self, op: OpCode, actor: &mut Actor<R>) -> Request {
+        const ATTEMPTS_MAX: usize = 10_000;
+        let last_path = self.last_path.clone();
+        for _ in 0..ATTEMPTS_MAX {
+            let request = self.request(actor);
+            if request.op() == op {
+                return request;
+            }
+            self.last_path.clone_from(&last_path);
+        }
+        panic!("the generator has no request of type {op:?}");
     }
 
     /// The nodes that must exist before the first step, parents first.
@@ -202,7 +260,7 @@ impl Generator {
             match self.classes.choose(&mut actor.rng) {
                 Class::Write => pipeline.push(self.write(actor)),
                 Class::Read => pipeline.push(self.read(actor)),
-                Class::SyncedRead => pipeline.extend([requests::sync(ROOT), self.read(actor)]),
+                Class::SyncedRead => pipeline.extend([requests::sync(self.root), self.read(actor)]),
                 Class::Watch => pipeline.push(self.manage_watch(actor)),
             }
         }
@@ -235,7 +293,7 @@ impl Generator {
     /// Chooses a node that clients may change: a key, a child of a key, or a node of a large session.
     fn path<R: Runtime>(&mut self, actor: &mut Actor<R>) -> String {
         if !actor.chance(self.repeat_percent) {
-            let key = format!("{ROOT}/k{}", actor.key());
+            let key = format!("{}/k{}", self.root, actor.rng.random_range(0..self.keys));
             self.last_path = match actor.rng.random_range(0..20) {
                 0..13 => key,
                 13..19 => format!("{key}/c{}", actor.rng.random_range(0..2)),
@@ -249,9 +307,9 @@ impl Generator {
     }
 
     /// Chooses a node to read or watch.
-    fn read_path<R: Runtime>(&mut self, actor: &mut Actor<R>) -> String {
+    pub(crate) fn read_path<R: Runtime>(&mut self, actor: &mut Actor<R>) -> String {
         match actor.rng.random_range(0..20) {
-            0..2 => ROOT.to_owned(),
+            0..2 => self.root.to_owned(),
             2 => self.bulk_parent.clone(),
             _ => self.path(actor),
         }
@@ -290,7 +348,7 @@ impl Generator {
         }
     }
 
-    fn write<R: Runtime>(&mut self, actor: &mut Actor<R>) -> Request {
+    pub(crate) fn write<R: Runtime>(&mut self, actor: &mut Actor<R>) -> Request {
         if self.sequential_nodes.len() > SEQUENTIAL_NODES_MAX
             && let Some(oldest) = self.sequential_nodes.pop_front()
         {
@@ -339,7 +397,7 @@ impl Generator {
                 },
             },
             path: path.into(),
-            data: data(actor),
+            data: data(actor, self.value_bytes_max),
             acl: Some(self.acl(actor)),
             flags: match lifetime {
                 Lifetime::Ttl if sequential => PERSISTENT_SEQUENTIAL_WITH_TTL,
@@ -356,7 +414,7 @@ impl Generator {
     fn set_data<R: Runtime>(&self, actor: &mut Actor<R>, path: &str) -> SetDataRequest {
         SetDataRequest {
             path: path.into(),
-            data: data(actor),
+            data: data(actor, self.value_bytes_max),
             version: self.version(actor, path),
         }
     }
@@ -403,10 +461,10 @@ impl Generator {
 }
 
 /// Generates the data of a node, which is sometimes null or empty.
-fn data<R: Runtime>(actor: &mut Actor<R>) -> Option<Bytes> {
+fn data<R: Runtime>(actor: &mut Actor<R>, bytes_max: u32) -> Option<Bytes> {
     match actor.rng.random_range(0..20) {
         0 => None,
         1 => Some(Bytes::new()),
-        _ => Some(actor.value()),
+        _ => Some(actor.value_up_to(bytes_max)),
     }
 }

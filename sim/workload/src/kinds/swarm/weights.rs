@@ -16,13 +16,17 @@ impl<T: Copy> Weights<T> {
         Weights(weighted)
     }
 
+    pub(super) fn uniform(options: &[T]) -> Weights<T> {
+        Weights(options.to_vec())
+    }
+
     pub(super) fn choose(&self, rng: &mut ChaCha8Rng) -> T {
         pick(rng, &self.0)
     }
 }
 
 /// Chooses one of the options, which must not be empty, uniformly.
-pub(super) fn pick<T: Copy>(rng: &mut ChaCha8Rng, options: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(rng: &mut ChaCha8Rng, options: &[T]) -> T {
     options[rng.random_range(0..options.len())]
 }
 
