@@ -48,20 +48,30 @@ impl EventKind {
     }
 }
 
-/// Reports each `lost-reply` that would begin while no reply is in flight.
+/// Reports each `lost-reply` and `pause-thread` that would begin without the reply that it needs.
 pub fn check_triggers(plan: &[PlannedFault], problems: &mut Problems) {
-    let is_in_flight = |trigger: &Trigger| {
-        matches!(
-            EventKind::of(trigger),
-            Some(EventKind::SentReply | EventKind::SentSampledReply)
-        ) && trigger.delay_us == 0
-    };
     for (index, planned) in plan.iter().enumerate() {
-        if planned.fault.kind() == FaultKind::LostReply
-            && !planned.trigger.as_ref().is_some_and(is_in_flight)
-        {
-            let what = "`lost-reply` needs a reply in flight; give it a `trigger` without a delay, \
-                        whose `event` is `sent reply` or `sent sampled reply`";
+        let kind = planned.fault.kind();
+        let (need, [every, sampled]) = match kind {
+            FaultKind::LostReply => (
+                "a reply in flight",
+                [EventKind::SentReply, EventKind::SentSampledReply],
+            ),
+            FaultKind::PauseThread => (
+                "a thread that has just read a reply",
+                [EventKind::ReceivedReply, EventKind::ReceivedSampledReply],
+            ),
+            _ => continue,
+        };
+        let is_suitable = |trigger: &Trigger| {
+            trigger.delay_us == 0
+                && EventKind::of(trigger).is_some_and(|event| event == every || event == sampled)
+        };
+        if !planned.trigger.as_ref().is_some_and(is_suitable) {
+            let what = format!(
+                "`{kind}` needs {need}; give it a `trigger` without a delay, \
+                 whose `event` is `{every}` or `{sampled}`"
+            );
             problems.add(format!("plan[{index}]"), what);
         }
     }

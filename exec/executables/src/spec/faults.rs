@@ -4,7 +4,7 @@ use gamekeeper_runner::plan::{FaultKind, KillMode};
 use serde::{Deserialize, Serialize};
 
 /// The kinds of faults that are generated unless the file skips them.
-pub(super) const DEFAULT_FAULTS: [FaultKind; 33] = [
+pub(super) const DEFAULT_FAULTS: [FaultKind; 34] = [
     FaultKind::PartitionHalves,
     FaultKind::PartitionRing,
     FaultKind::PartitionBridge,
@@ -30,6 +30,7 @@ pub(super) const DEFAULT_FAULTS: [FaultKind; 33] = [
     FaultKind::JournalStall,
     FaultKind::ZeroedAppend,
     FaultKind::Pause,
+    FaultKind::PauseThread,
     FaultKind::Stall,
     FaultKind::SlowCpu,
     FaultKind::WriteError,
@@ -54,12 +55,13 @@ pub const DATAGRAM_FAULTS: [FaultKind; 3] = [
     FaultKind::DuplicateDatagrams,
     FaultKind::ReorderDatagrams,
 ];
-/// The kinds that affect the connections of a server, even if it is the only one.
-pub(super) const CONNECTION_FAULTS: [FaultKind; 4] = [
+/// The kinds that need connections between machines, but no second server.
+pub(super) const CONNECTION_FAULTS: [FaultKind; 5] = [
     FaultKind::LatencySpike,
     FaultKind::BreakConnections,
     FaultKind::LostReply,
     FaultKind::RefuseConnects,
+    FaultKind::PauseThread,
 ];
 /// The kinds that need two servers that are not exempt from faults.
 pub(super) const PAIR_FAULTS: [FaultKind; 4] = [
@@ -96,6 +98,7 @@ impl SkippedFaults {
         self.0.contains(&Skip::Kind(kind))
             || KILL_FAULTS.contains(&kind) && KILL_MODES.iter().all(|it| self.has_mode(*it))
             || kind == FaultKind::LostReply && self.has_kind(FaultKind::BreakConnections)
+            || kind == FaultKind::PauseThread && self.has_kind(FaultKind::Pause)
             || kind.is_aimed_cut()
                 && (self.has_mode(KillMode::PowerLoss) || self.has_kind(FaultKind::KillAt))
     }

@@ -79,6 +79,7 @@ pub use fault_points::DiskOperation;
 pub use machine::{BootError, BootImage, Machine};
 pub use network::SplitFault;
 pub use open_ports::{Port, Protocol};
+pub use preemption::PausedThread;
 pub use process::{ProcessName, Status};
 pub use read_error::ReadError;
 pub use replies::{Reply, ReplyKind};

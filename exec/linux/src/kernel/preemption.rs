@@ -1,4 +1,4 @@
-//! Applies the faults `stall` and `slow-cpu` to a thread.
+//! Applies the faults `stall`, `slow-cpu` and `pause-thread` to a thread.
 
 use super::fail;
 use super::hooks::FaultPoint;
@@ -10,6 +10,25 @@ use gamekeeper_tracee::{self as tracee, Location, Stop};
 use gamekeeper_world::StallPlace;
 use nix::errno::Errno;
 use std::fmt;
+use std::rc::{Rc, Weak};
+
+/// A thread that does not return from its current system call, while the others run.
+pub struct PausedThread(Weak<Task>);
+
+impl PausedThread {
+    /// Ends the pause, unless the thread has been killed.
+    pub fn resume(self) {
+        let Some(task) = self.0.upgrade() else {
+            return;
+        };
+        task.pauses.update(|count| count - 1);
+        if task.pauses.get() == 0 {
+            let thread = task.describe_thread();
+            task.kernel.machine.log(format_args!("{thread} resumes"));
+            task.kernel.reconsider_waits();
+        }
+    }
+}
 
 impl Task {
     /// Runs the thread to its next stop. Only a breakpoint at which it is to stall counts as a stop.
@@ -124,6 +143,33 @@ impl Task {
         if let Some(delay_ns) = delay_ns {
             self.deschedule(delay_ns).await;
         }
+    }
+
+    /// Pauses the thread. `occasion` completes the sentence in the trace.
+    pub(super) fn pause(self: &Rc<Self>, occasion: &str) -> PausedThread {
+        self.pauses.update(|count| count + 1);
+        let thread = self.describe_thread();
+        self.kernel.machine.log_as(
+            TraceKind::Fault,
+            format_args!("{thread} is paused {occasion}"),
+        );
+        PausedThread(Rc::downgrade(self))
+    }
+
+    pub(super) async fn wait_while_paused(&self) {
+        let has_resumed = || match self.pauses.get() {
+            0 => Ok(()),
+            _ => fail(Errno::EAGAIN),
+        };
+        if self.pauses.get() > 0 {
+            let _ = self
+                .wait(Wait::Uninterruptible, Deadline::Never, has_resumed)
+                .await;
+        }
+    }
+
+    fn describe_thread(&self) -> String {
+        format!("thread {} of {}", self.thread.id.get(), self.describe())
     }
 
     /// Waits for a time, or until the faults end.

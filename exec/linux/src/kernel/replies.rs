@@ -3,9 +3,10 @@
 //! A *request* is what the accepting end of a connection reads, and its next write is the *reply*.
 //! The kernel knows no protocol, so it tells replies apart by a [`ReplyKind`].
 
-use super::Machine;
 use super::hooks::Traffic;
+use super::task::Task;
 use super::tcp_table::ControlBlock;
+use super::{Machine, PausedThread};
 use gamekeeper_world::HostId;
 use std::rc::{Rc, Weak};
 
@@ -31,12 +32,24 @@ pub struct ReplyKind {
     pub follows_sync: bool,
 }
 
+impl ReplyKind {
+    /// Names the request in the trace.
+    pub fn describe_request(&self) -> String {
+        match &self.command {
+            Some(command) => format!("`{command}`"),
+            None => "a request".into(),
+        }
+    }
+}
+
 /// A reply, with the connection that carries it.
 #[derive(Clone)]
 pub struct Reply {
     pub kind: ReplyKind,
     sender: Weak<ControlBlock>,
     receiver: Weak<ControlBlock>,
+    /// The thread that has read the reply, if any.
+    reader: Weak<Task>,
 }
 
 impl Reply {
@@ -45,6 +58,15 @@ impl Reply {
         self.receiver
             .upgrade()
             .is_some_and(|it| !it.endpoint().has_ended())
+    }
+
+    /// Pauses the thread that has read the reply. Returns `None` if that thread has ended.
+    pub fn pause_reader(&self) -> Option<PausedThread> {
+        let occasion = format!(
+            "after it has read the reply to {}",
+            self.kind.describe_request()
+        );
+        Some(self.reader.upgrade()?.pause(&occasion))
     }
 
     /// Resets both ends of the connection, so that the data in flight never arrives.
@@ -71,11 +93,12 @@ pub(super) struct Exchange {
 }
 
 impl ControlBlock {
-    /// Called before a process consumes `data`, which must not be empty.
-    pub(super) fn note_read(&self, machine: &Machine, data: &[u8]) {
+    /// Called before `reader` consumes `data`, which must not be empty.
+    pub(super) fn note_read(&self, reader: &Task, data: &[u8]) {
         if self.is_local() {
             return;
         }
+        let machine = &reader.kernel.machine;
         let len = data.len() as u64;
         let unread_bytes = self.endpoint().unread_bytes();
         let mut exchange = self.exchange.borrow_mut();
@@ -88,7 +111,8 @@ impl ControlBlock {
             let missing = HEAD_BYTES - request.head.len();
             request.head.extend(data.iter().take(missing));
             request.len += len;
-        } else if let Some(reply) = exchange.unread.take_if(|_| len == unread_bytes) {
+        } else if let Some(mut reply) = exchange.unread.take_if(|_| len == unread_bytes) {
+            reply.reader = reader.thread.served_by.borrow().clone();
             machine.announce_traffic(Traffic::ReplyRead(&reply));
         }
     }
@@ -114,6 +138,7 @@ impl ControlBlock {
             },
             sender: Rc::downgrade(self),
             receiver: Rc::downgrade(&peer),
+            reader: Weak::new(),
         };
         machine.announce_traffic(Traffic::ReplySent(&reply));
         peer.exchange.borrow_mut().unread = Some(reply);

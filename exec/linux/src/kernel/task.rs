@@ -50,6 +50,8 @@ pub(super) struct Task {
     pub(super) call: Cell<u64>,
     pub(super) disk_call: Cell<DiskCall>,
     pub(super) preemption: RefCell<Option<Preemption>>,
+    /// The number of `pause-thread` faults that hold the thread.
+    pub(super) pauses: Cell<u32>,
     /// Whether the thread has created another since it last waited.
     pub(super) is_spawning: Cell<bool>,
     /// The deadline of the current wait, or `Now` outside one.
@@ -96,6 +98,7 @@ impl Task {
             call: Cell::new(0),
             disk_call: Cell::default(),
             preemption: RefCell::default(),
+            pauses: Cell::new(0),
             is_spawning: Cell::new(false),
             blocked_until: Cell::new(Deadline::Now),
             survives_pause: Cell::new(true),
@@ -114,6 +117,7 @@ impl Task {
         while !self.thread.has_exited.get() {
             self.pass_time(progress).await;
             self.slow_down().await;
+            self.wait_while_paused().await;
             self.deliver_signals(None);
             if !self.thread.has_exited.get() {
                 progress = self.run_to_next_stop().await;

@@ -193,7 +193,7 @@ impl Task {
                 let waits = !is_complete && !tcp.endpoint().is_read_shut();
                 return if waits { fail(Errno::EAGAIN) } else { Ok(()) };
             }
-            tcp.note_read(&self.kernel.machine, &data);
+            tcp.note_read(self, &data);
             tcp.update(|endpoint, _| endpoint.consume(data.len()));
             if is_complete {
                 return Ok(());

@@ -97,6 +97,11 @@ pub trait FaultInjector {
     fn lose_reply(&mut self) -> Result<(), &'static str> {
         Err("the system does not implement this fault")
     }
+    /// Pauses the thread whose read has just fired a trigger. Returns the thread's node, or why the
+    /// fault is skipped.
+    fn pause_thread(&mut self, _until_ns: u64) -> Result<Endpoint, &'static str> {
+        Err("the system does not implement this fault")
+    }
     /// Drops the connections from `end` to `other`, which is not notified.
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
     /// Kills a server's process. A power loss may also drop unsynced writes.

@@ -232,6 +232,7 @@ impl Nemesis {
                 let server = self.running_server(*target)?;
                 self.begin_until(end_ns, &[Condition::Paused(server)], injector);
             }
+            Fault::PauseThread {} => return Err("no reply has triggered it"),
             Fault::FsyncError { target } => injector.fail_next_sync(self.running_server(*target)?),
             Fault::WriteError { target } => {
                 injector.fail_next_write(self.running_server(*target)?, random);
@@ -423,6 +424,7 @@ impl Nemesis {
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
             | Fault::Pause { .. }
+            | Fault::PauseThread {}
             | Fault::JournalStall { .. }
             | Fault::ZeroedAppend { .. }
             | Fault::Stall { .. }

@@ -2,7 +2,7 @@
 //!
 //! Waiting has no side effect, so a run stays the same without the triggers that never fired.
 
-use super::{Action, Condition, Endpoint, FaultInjector, Nemesis};
+use super::{Action, Condition, Endpoint, FaultInjector, Injected, Nemesis};
 use crate::plan::{FaultKind, Party, PlannedFault, Target, Trigger};
 use crate::scenario::Scenario;
 use gamekeeper_io::time::NS_PER_MS;
@@ -191,6 +191,9 @@ impl Nemesis {
         let for_ms = fired.planned.for_ms;
         let mut fault = fired.planned.fault.clone();
         let kind = fault.kind();
+        if kind == FaultKind::PauseThread {
+            return self.pause_thread(fired, cause, injector);
+        }
         for target in fault.targets_mut() {
             let Target::Event(party) = *target else {
                 continue;
@@ -221,6 +224,40 @@ impl Nemesis {
         // because the shrinker changes that.
         let planned = PlannedFault::new(fired.start_ns / NS_PER_MS, for_ms, fault);
         self.inject_with_cause(fired.start_ns, &planned, cause, injector)
+    }
+
+    /// Pauses the thread of the event. Returns false if the fault is skipped.
+    fn pause_thread(
+        &mut self,
+        fired: &Fired,
+        cause: String,
+        injector: &mut dyn FaultInjector,
+    ) -> bool {
+        let kind = FaultKind::PauseThread;
+        let for_ms = fired.planned.for_ms;
+        let end_ns = fired.start_ns + for_ms * NS_PER_MS;
+        let node = match injector.pause_thread(end_ns) {
+            Ok(node) => node,
+            Err(reason) => {
+                self.skip(kind, reason);
+                return false;
+            }
+        };
+        if let Endpoint::Server(server) = node {
+            self.injected.push(Injected {
+                fault: fired.planned.fault.clone(),
+                servers: vec![server],
+                during_ns: fired.start_ns..end_ns,
+            });
+        }
+        self.counts.inject(kind);
+        let injection = Injection {
+            kind: kind.to_string(),
+            for_ms,
+            cause,
+        };
+        injector.log_injection(node, &injection);
+        true
     }
 
     /// Returns `None` for a peer that the event does not name, or that is not in the cluster.

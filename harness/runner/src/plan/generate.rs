@@ -325,6 +325,7 @@ impl PlanGenerator {
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
             | Fault::Pause { .. }
+            | Fault::PauseThread {}
             | Fault::IoError { .. }
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
@@ -456,6 +457,7 @@ impl PlanGenerator {
             | FaultKind::SlowCpu
             | FaultKind::IoError
             | FaultKind::LostReply
+            | FaultKind::PauseThread
             | FaultKind::ReadError
             | FaultKind::BitRot
             | FaultKind::CorruptFiles

@@ -352,6 +352,8 @@ pub enum Fault {
     ZeroedAppend { target: Target },
     /// Pauses a process and resumes it later.
     Pause { target: Target },
+    /// Pauses only the thread that has read the reply that triggers the fault.
+    PauseThread {},
     /// Repeatedly stalls single threads while the others run.
     Stall {
         target: Target,
@@ -525,6 +527,7 @@ impl FaultKind {
             | FaultKind::JournalStall
             | FaultKind::ZeroedAppend
             | FaultKind::Stall
+            | FaultKind::PauseThread
             | FaultKind::DropDatagrams
             | FaultKind::DuplicateDatagrams
             | FaultKind::ReorderDatagrams
@@ -630,6 +633,7 @@ impl Fault {
             | Fault::ZeroedAppend { .. }
             | Fault::Stall { .. }
             | Fault::SlowCpu { .. }
+            | Fault::PauseThread {}
             | Fault::Pause { .. } => Family::Process,
             Fault::FsyncError { .. }
             | Fault::WriteError { .. }
@@ -690,6 +694,7 @@ impl Fault {
             | Fault::PartitionRing {}
             | Fault::KillAll { .. }
             | Fault::LostReply {}
+            | Fault::PauseThread {}
             | Fault::NameOutage { .. } => Vec::new(),
             Fault::PartitionBridge { centre } => vec![centre],
             Fault::PartitionLink { a, b, .. } | Fault::Clog { a, b } => vec![a, b],

@@ -365,6 +365,7 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::JournalStall { .. }
         | Fault::ZeroedAppend { .. }
         | Fault::Pause { .. }
+        | Fault::PauseThread {}
         | Fault::FsyncError { .. }
         | Fault::WriteError { .. }
         | Fault::BitRot { .. }
@@ -492,6 +493,7 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::NameOutage { .. }
         | Fault::KillAt { .. }
         | Fault::Pause { .. }
+        | Fault::PauseThread {}
         | Fault::JournalStall { .. }
         | Fault::ZeroedAppend { .. }
         | Fault::Stall { .. }

@@ -10,7 +10,7 @@ use crate::spec::system::SystemSpec;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_linux::datagram_faults::{DatagramFault, Effect};
 use gamekeeper_linux::disk::FileCorruption;
-use gamekeeper_linux::kernel::{Machine, ReadError, Reply, SplitFault};
+use gamekeeper_linux::kernel::{Machine, PausedThread, ReadError, Reply, SplitFault};
 use gamekeeper_linux::stalls::{Slowdown, Stalls};
 use gamekeeper_reports::rundir::{Injection, TraceKind, seconds};
 use gamekeeper_runner::nemesis::{
@@ -78,6 +78,14 @@ pub struct ActionRequest {
     pub random: u64,
 }
 
+/// A `pause-thread` that is in effect.
+struct ThreadPause {
+    thread: PausedThread,
+    /// The index of the thread's machine.
+    machine: usize,
+    until_ns: u64,
+}
+
 pub struct Injector {
     /// The action in progress.
     pub action: Option<ActionRequest>,
@@ -88,6 +96,7 @@ pub struct Injector {
     world: WorldFaultInjector<Servers>,
     servers: Servers,
     clients: Vec<Rc<Machine>>,
+    thread_pauses: Vec<ThreadPause>,
     may_lose_power: bool,
     /// The corruptions that wait for their servers to stop.
     corruptions: BTreeMap<u16, FileCorruption>,
@@ -129,6 +138,7 @@ impl Injector {
             ),
             clients,
             servers,
+            thread_pauses: Vec::new(),
             may_lose_power: !spec.skip_faults.has_mode(KillMode::PowerLoss),
             corruptions: BTreeMap::new(),
             replaced: BTreeSet::new(),
@@ -209,9 +219,27 @@ impl Injector {
         self.servers.crash_points.arm(machine, None);
     }
 
+    /// When the next pause of a thread ends.
+    pub fn next_resume_ns(&self) -> Option<u64> {
+        self.thread_pauses.iter().map(|pause| pause.until_ns).min()
+    }
+
+    pub fn resume_due_threads(&mut self, now_ns: u64) {
+        self.end_thread_pauses(|pause| pause.until_ns <= now_ns);
+    }
+
+    fn end_thread_pauses(&mut self, has_ended: impl Fn(&ThreadPause) -> bool) {
+        while let Some(index) = self.thread_pauses.iter().position(&has_ended) {
+            let pause = self.thread_pauses.remove(index);
+            self.record(Disruption::Pause(pause.machine), false);
+            pause.thread.resume();
+        }
+    }
+
     /// Ends the remaining faults, such as a write error that no write has hit yet.
     pub fn heal(&mut self) {
         self.world.heal();
+        self.end_thread_pauses(|_| true);
         for machine in &self.servers.machines {
             *machine.disk_faults() = Default::default();
             self.aimed_cuts.disarm(machine);
@@ -329,10 +357,7 @@ impl FaultInjector for Injector {
                 .find(|it| it.host == host)
                 .expect("only servers and clients have events")
         });
-        let request = kind
-            .command
-            .as_ref()
-            .map_or("a request".into(), |it| format!("`{it}`"));
+        let request = kind.describe_request();
         let receiver = receiver.label();
         sender.log_as(
             TraceKind::Fault,
@@ -342,6 +367,29 @@ impl FaultInjector for Injector {
         );
         reply.reset_connection();
         Ok(())
+    }
+
+    fn pause_thread(&mut self, until_ns: u64) -> Result<Endpoint, &'static str> {
+        let reply = self.reply.take().ok_or("no reply has triggered it")?;
+        let thread = reply.pause_reader().ok_or("the thread had already ended")?;
+        let machine = self
+            .servers
+            .machines
+            .iter()
+            .chain(&self.clients)
+            .position(|machine| machine.host == reply.kind.receiver)
+            .expect("only servers and clients have events");
+        // The thread may be the only one that serves, so peers can time out as in any other pause.
+        self.record(Disruption::Pause(machine), true);
+        self.thread_pauses.push(ThreadPause {
+            thread,
+            machine,
+            until_ns,
+        });
+        Ok(match machine.checked_sub(self.servers.machines.len()) {
+            Some(number) => Endpoint::Client(number as u32),
+            None => Endpoint::Server(machine as u16 + 1),
+        })
     }
 
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
@@ -377,6 +425,8 @@ impl FaultInjector for Injector {
             }
         }
         self.export_state(machine, occasion);
+        // A pause that outlasted its thread would excuse the failures of the restarted server.
+        self.end_thread_pauses(|pause| pause.machine == index_of(server));
         self.corrupt_if_stopped(server);
     }
 

@@ -158,13 +158,18 @@ impl Faults {
 
     /// When [`Self::advance`] next has something to do.
     pub fn next_ns(&self) -> Option<u64> {
-        let timers = [self.nemesis.next_ns(), self.injector.aimed_cuts.next_ns()];
+        let timers = [
+            self.nemesis.next_ns(),
+            self.injector.aimed_cuts.next_ns(),
+            self.injector.next_resume_ns(),
+        ];
         timers.into_iter().flatten().min()
     }
 
     /// Begins and ends the faults that are due.
     pub fn advance(&mut self) {
         let now_ns = self.world.now_ns();
+        self.injector.resume_due_threads(now_ns);
         self.nemesis.step(now_ns, &mut self.injector);
         while let Some((server, kind)) = self.injector.take_aimed_cut() {
             self.aimed_kills.push(Impact::of_aimed_kill(server, now_ns));

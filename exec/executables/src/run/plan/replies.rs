@@ -4,13 +4,14 @@
 use super::turns::QUIET_THEMES;
 use super::{Planner, Theme};
 use crate::run::events::EventKind;
-use crate::run::scenario::Settings;
+use crate::run::scenario::{Settings, params};
 use crate::spec::system::SystemSpec;
 use gamekeeper_runner::System;
-use gamekeeper_runner::plan::{Fault, FaultKind, Party, PlannedFault, Target, Trigger};
+use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, Party, PlannedFault, Target, Trigger};
 use gamekeeper_runner::scenario::Scenario;
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_world::random::fork;
+use std::collections::BTreeSet;
 
 /// The mean number of lost replies in a run, and the most pauses.
 const FAULTS_PER_RUN: u64 = 6;
@@ -26,6 +27,11 @@ const PHASE_PERCENT: (u64, u64) = (40, 70);
 const TIMEOUT_PERCENT: (u64, u64) = (130, 200);
 /// The mean time between two pauses.
 const GAP_MS: u64 = 500;
+/// The share of the pauses that stop only one thread. A paused machine can hide a stale write, because
+/// its queued requests overwrite it, but only a paused machine stops a thread that renews a lease.
+const THREAD_PAUSE_PERMILLE: u64 = 650;
+/// The least mean time between two crashes, so that a short fault phase is not spent on restarts.
+const CRASH_GAP_MS_MIN: u64 = 3_000;
 /// The number of replies at which the shrinker tries a fault.
 const SHRINK_ATTEMPTS: u64 = 16;
 
@@ -86,15 +92,46 @@ pub(super) fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<
         Theme::Races => theme_end_ms(scenario, spec),
         _ => 0,
     };
+    let mut scope_rng = fork(scenario.seed, "thread pauses");
     while at_ms < planner.end_ms() {
         at_ms += planner.pause_ms(GAP_MS);
         let for_ms = sample_pause_ms(&mut planner);
         let trigger = sample_trigger(&mut planner, EventKind::ReceivedSampledReply);
-        let target = Target::Event(Party::Peer);
-        planner.add_triggered(at_ms, for_ms, Fault::Pause { target }, trigger);
+        let fault =
+            if spec.generates(FaultKind::PauseThread) && scope_rng.chance(THREAD_PAUSE_PERMILLE) {
+                Fault::PauseThread {}
+            } else {
+                let target = Target::Event(Party::Peer);
+                Fault::Pause { target }
+            };
+        planner.add_triggered(at_ms, for_ms, fault, trigger);
         at_ms += for_ms.max(mean_ms);
     }
+    if !QUIET_THEMES.contains(&scenario.settings.theme) {
+        planner.rng = fork(scenario.seed, "crashes at replies");
+        add_crashes(&mut planner, mean_ms.max(CRASH_GAP_MS_MIN));
+    }
     planner.plan
+}
+
+/// Crashes senders after the first write of a reply, and receivers before they can act on one.
+fn add_crashes(planner: &mut Planner, mean_ms: u64) {
+    let mut ends = vec![(EventKind::SentSampledReply, Party::Server)];
+    // A sole server replies only to clients, which are never killed.
+    if planner.spec.servers().count() > 1 {
+        ends.push((EventKind::ReceivedSampledReply, Party::Peer));
+    }
+    let down_ms = params(planner.scenario).restart_ms;
+    planner.repeat(mean_ms, |planner, at_ms| {
+        let (event, party) = planner.rng.pick(&ends);
+        let trigger = sample_trigger(planner, event);
+        let fault = Fault::Kill {
+            target: Target::Event(party),
+            mode: KillMode::Crash,
+        };
+        planner.add_triggered(at_ms, down_ms, fault, trigger);
+        0
+    });
 }
 
 /// Samples a duration that should outlast a lease.
@@ -115,13 +152,26 @@ fn sample_trigger(planner: &mut Planner, event: EventKind) -> Trigger {
     }
 }
 
-/// Tries one fault of each sampled event alone, at other replies. Removing a fault changes which
-/// reply a later trigger hits, so a plan would otherwise keep faults that only shift the timing.
+/// Returns the sampled event for which a fault waits, and the kind of the fault.
+fn classify(planned: &PlannedFault) -> Option<(EventKind, FaultKind)> {
+    let event = EventKind::of(planned.trigger.as_ref()?)?;
+    matches!(
+        event,
+        EventKind::SentSampledReply | EventKind::ReceivedSampledReply
+    )
+    .then_some((event, planned.fault.kind()))
+}
+
+/// Tries one fault of each kind and sampled event alone, at other replies. Removing a fault changes
+/// which reply a later trigger hits, so a plan would otherwise keep faults that only shift the timing.
 pub fn shrink_replies<S: System>(shrinker: &mut Shrinker<'_, S>) {
-    for event in [EventKind::SentSampledReply, EventKind::ReceivedSampledReply] {
+    let classes = BTreeSet::from_iter(shrinker.best().plan.iter().filter_map(classify));
+    for (event, kind) in classes {
         let plan = &shrinker.best().plan;
-        let waits = |it: &&PlannedFault| it.trigger.as_ref().and_then(EventKind::of) == Some(event);
-        let longest = plan.iter().filter(waits).max_by_key(|it| it.for_ms);
+        let longest = plan
+            .iter()
+            .filter(|planned| classify(planned) == Some((event, kind)))
+            .max_by_key(|planned| planned.for_ms);
         let Some(planned) = longest.filter(|_| plan.len() > 1) else {
             continue;
         };

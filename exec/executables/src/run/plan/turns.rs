@@ -36,8 +36,8 @@ fn themes_for(kind: FaultKind, spec: &SystemSpec) -> &'static [Theme] {
         | FaultKind::JournalStall
         | FaultKind::ZeroedAppend
         | FaultKind::SplitWrites => &[],
-        // It needs a trigger, and about half of the seeds have some.
-        FaultKind::LostReply => &[],
+        // These need a trigger, and about half of the seeds have some.
+        FaultKind::LostReply | FaultKind::PauseThread => &[],
         // In `mixed`, a second server could lose its data to `replace-disk`.
         FaultKind::BitRot => &[Theme::DiskErrors],
         // Many servers exit on these, which would end the run before an outage shows its effect.

@@ -59,7 +59,7 @@ impl Class {
                 ReplaceDisk,
             ],
             Class::Stop => &[Terminate],
-            Class::Pause => &[Pause, Stall],
+            Class::Pause => &[Pause, PauseThread, Stall],
             Class::Throttle => &[SlowCpu],
             Class::Clock => &[WallJump, Drift],
             Class::Disk => &[
