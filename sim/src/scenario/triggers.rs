@@ -20,6 +20,8 @@ use gamekeeper_world::random::{RandomStream, fork};
 const FIRST_OCCURRENCE_PERMILLE: [u64; 3] = [130, 260, 520];
 /// The same for client actions, which leave the ensemble up.
 const ACTION_PERMILLE: [u64; 3] = [200, 600, 1500];
+/// Share of the client actions that go to the peer instead of the server of the event.
+const ACTION_PEER_PERMILLE: u64 = 400;
 /// The last occurrence that gets a trigger. The probability for the n-th falls with n².
 const NTH_MAX: u64 = 8;
 /// Share of the faults that hit the peer instead of the server of the event.
@@ -89,7 +91,7 @@ pub(super) fn generate_client_actions(scenario: &Scenario, usual_ms: u64) -> Vec
                 ClientAction::CloseSession,
             ];
             // A server that is not serving has no clients, but its peer may have some.
-            let party = if rng.chance(PEER_PERMILLE) {
+            let party = if rng.chance(ACTION_PEER_PERMILLE) {
                 Party::Peer
             } else {
                 Party::Server

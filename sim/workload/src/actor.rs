@@ -110,6 +110,8 @@ pub(crate) struct Actor<R: Runtime> {
     pub(crate) recorder: Recorder,
     stop: Stop,
     actions: ActionReceiver,
+    /// The actions that wait for a connection.
+    deferred_actions: Vec<ClientAction>,
     pub(crate) has_sent_burst: bool,
     session: Option<(Client, Events)>,
     /// The history process of the first session.
@@ -128,6 +130,7 @@ impl<R: Runtime> Actor<R> {
             actions: task
                 .actions
                 .subscribe(task.recorder.address, task.spec.kind),
+            deferred_actions: Vec::new(),
             has_sent_burst: false,
             rt: task.rt,
             spec: task.spec,
@@ -176,12 +179,12 @@ impl<R: Runtime> Actor<R> {
 
     /// Like [`Actor::think`], with a pause that the caller chooses.
     pub(crate) async fn think_for(&mut self, pause: Duration) {
-        let until = self.rt.now().mono + pause;
-        while let Either::Second(action) =
-            race(self.rt.sleep_until(until), self.actions.next()).await
-        {
-            self.perform(action).await;
-        }
+        self.idle_for(pause).await;
+        self.roam().await;
+    }
+
+    /// Sometimes moves the session to another server.
+    pub(crate) async fn roam(&mut self) {
         let roams =
             self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
         if roams {
@@ -189,9 +192,22 @@ impl<R: Runtime> Actor<R> {
         }
     }
 
+    /// Pauses, and performs the plan's actions meanwhile.
+    pub(crate) async fn idle_for(&mut self, pause: Duration) {
+        let until = self.rt.now().mono + pause;
+        for action in std::mem::take(&mut self.deferred_actions) {
+            self.perform(action).await;
+        }
+        while let Either::Second(action) =
+            race(self.rt.sleep_until(until), self.actions.next()).await
+        {
+            self.perform(action).await;
+        }
+    }
+
     async fn perform(&mut self, action: ClientAction) {
-        // The action was meant for a connection that has ended.
         if self.session_id().is_none() {
+            self.deferred_actions.push(action);
             return;
         }
         match action {
@@ -451,8 +467,8 @@ impl<R: Runtime> Actor<R> {
         flights
     }
 
-    /// Sends requests on the current session. Only the history records their outcomes.
-    pub(crate) async fn send_and_forget(&mut self, requests: Vec<Request>) {
+    /// Sends requests on the current session, `gap` apart. Only the history records their outcomes.
+    pub(crate) async fn send_and_forget(&mut self, requests: Vec<Request>, gap: Duration) {
         let Some((client, _)) = &self.session else {
             return;
         };
@@ -464,6 +480,9 @@ impl<R: Runtime> Actor<R> {
                 .is_err()
             {
                 return;
+            }
+            if !gap.is_zero() {
+                self.rt.sleep_until(self.rt.now().mono + gap).await;
             }
         }
     }

@@ -288,17 +288,13 @@ impl Nemesis {
         }
     }
 
-    /// Postpones the start of each future fault, and the end of each active one. A fault whose
-    /// trigger has fired keeps its distance from the event.
+    /// Postpones the start of each future fault, and the end of each active one.
     pub fn postpone(&mut self, by_ns: u64) {
-        for ((mut at_ns, serial), mut action) in std::mem::take(&mut self.schedule) {
+        for ((at_ns, serial), mut action) in std::mem::take(&mut self.schedule) {
             if let Action::Arm(_, armed) = &mut action {
                 armed.until_ns += by_ns;
             }
-            if !matches!(action, Action::InjectFired(_)) {
-                at_ns += by_ns;
-            }
-            self.schedule.insert((at_ns, serial), action);
+            self.schedule.insert((at_ns + by_ns, serial), action);
         }
     }
 

@@ -33,6 +33,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         }
         let watched = set_up(actor, &own).await;
         stay_idle(actor).await;
+        actor.roam().await;
         verify(actor, &own, &watched).await;
     }
 }
@@ -97,9 +98,7 @@ async fn stay_idle<R: Runtime>(actor: &mut Actor<R>) {
     loop {
         let pause_ms = left_ms.min(POLL_MS);
         left_ms -= pause_ms;
-        actor
-            .think_for(Duration::from_millis(pause_ms.into()))
-            .await;
+        actor.idle_for(Duration::from_millis(pause_ms.into())).await;
         actor.drain_events().await;
         if left_ms == 0 || !actor.should_continue() || !actor.has_session() {
             return;

@@ -27,7 +27,8 @@ use weights::{Weights, log_uniform, pick};
 const READ_PAUSE_MS_MAX: u64 = 100;
 /// The shortest pause between two requests of a pipeline.
 const PAUSE_US_MIN: u64 = 100;
-const BURST_REQUESTS_MAX: u64 = 6;
+const BURST_REQUESTS_MAX: u64 = 10;
+const BURST_GAP_US_MAX: u64 = 10_000;
 
 /// What a client does in addition to the pipeline of a step.
 #[derive(Clone, Copy)]
@@ -161,7 +162,15 @@ pub(crate) async fn send_burst<R: Runtime>(actor: &mut Actor<R>, op: OpCode) {
             generator.request(actor)
         });
     }
-    actor.send_and_forget(burst).await;
+    // Requests that arrive together are handled in one step, so some bursts are spread over the phase.
+    let gap_us = if actor.chance(50) {
+        log_uniform(&mut actor.rng, PAUSE_US_MIN, BURST_GAP_US_MAX)
+    } else {
+        0
+    };
+    actor
+        .send_and_forget(burst, Duration::from_micros(gap_us))
+        .await;
     // The library sends a credential as a command of its own, which waits for the response.
     if op == OpCode::Auth && actor.has_session() {
         authenticate(actor).await;
