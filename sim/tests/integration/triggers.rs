@@ -81,3 +81,41 @@ fn storms_give_every_kind_of_event_a_similar_number_of_triggers() {
     let most = counts.iter().max().unwrap();
     assert!(*most < 2 * fewest, "from {fewest} to {most}");
 }
+
+#[test]
+fn client_performs_every_action_and_its_requests_are_events() {
+    // The client has no session when the second action begins, and its workload has no `multi`.
+    let mut scenario = restart_with(
+        r#"{ at_ms = 3000, fault = { kind = "client-action", target = "server 3", action = "close session" } },
+           { at_ms = 3000, fault = { kind = "client-action", target = "server 3", action = "send Multi" } },
+           { at_ms = 3000, trigger = { event = "request Multi" }, fault = { kind = "client-action", target = "event server", action = "disconnect" } }"#,
+    );
+    scenario.settings.workloads[0].servers = vec![3];
+    let outcome = Gamekeeper::default().run(&scenario, Keep::Outcome).outcome;
+    assert_eq!(outcome.verdict.name(), "valid");
+    assert_eq!(outcome.faults["client-action"], 3);
+    for event in ["request CloseSession", "request Multi", "request Reconnect"] {
+        assert!(outcome.event_counts.contains_key(event), "{event}");
+    }
+}
+
+#[test]
+fn plan_is_postponed_by_its_waits_only_if_the_scenario_asks_for_that() {
+    // The follower still backs off when the leader accepts connections again.
+    let mut scenario = restart_with(
+        r#"{ at_ms = 400, for_ms = 2000, fault = { kind = "refuse-connects", target = "leader" } },
+           { at_ms = 4500, for_ms = 10, fault = { kind = "pause", target = "leader" } }"#,
+    );
+    assert!(!scenario.settings.faults_wait);
+    for faults_wait in [false, true] {
+        scenario.settings.faults_wait = faults_wait;
+        let run = Gamekeeper::default().run(&scenario, Keep::Everything);
+        assert_eq!(run.outcome.verdict.name(), "valid");
+        let waited_ns = run.outcome.waits.total_ns();
+        assert_eq!(waited_ns > 0, faults_wait);
+        assert_eq!(run.trace.contains("the plan waits"), faults_wait);
+        let line = run.trace.lines().find(|line| line.contains("  pause  "));
+        let pause: TraceEvent = line.unwrap().parse().unwrap();
+        assert_eq!((pause.time - waited_ns) / 1_000_000, 7500);
+    }
+}
