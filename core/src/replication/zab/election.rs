@@ -10,10 +10,11 @@
 //! In ZooKeeper: `FastLeaderElection`. The rule that a candidate must be connected to a quorum is that of ballot
 //! leader election in Omni-Paxos (EuroSys 2023).
 
-use super::bootstrap;
+use super::config::ZabConfig;
+use super::io::ZabOutput;
 use super::local_state::{LocalState, Transition};
-use super::status::{PeerState, Position, Status};
-use super::{ZabConfig, ZabOutput};
+use super::membership::bootstrap;
+use super::messages::status::{PeerState, Position, Status};
 use crate::base::{Epoch, Mono, Now, ProcessId, ReplicaId, earlier};
 
 /// The record of a server's recent failure as a leader. Its own network may be the cause, so it

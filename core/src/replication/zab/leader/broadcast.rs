@@ -8,9 +8,9 @@ use crate::base::event::{Notice, Payload};
 use crate::base::limits::PROPOSE_BYTES;
 use crate::base::{Event, Limit, Now, Offender, Probe, ReplicaId, Zxid};
 use crate::committed_log::{Entry, Update};
-use crate::replication::zab::ZabOutput;
+use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::message::Message;
+use crate::replication::zab::messages::message::Message;
 use crate::replication::zab::recent_log::Needed;
 
 impl Leader {

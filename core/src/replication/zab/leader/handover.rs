@@ -11,9 +11,9 @@ use super::Leader;
 use super::learner_progress::{LearnerProgress, SyncStage};
 use crate::base::{Event, Mono, Now, Probe, ReplicaId, ServerId};
 use crate::committed_log::Update;
-use crate::replication::zab::ZabOutput;
+use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::message::Message;
+use crate::replication::zab::messages::message::Message;
 use thiserror::Error;
 
 /// Why the leadership cannot be transferred to a server.

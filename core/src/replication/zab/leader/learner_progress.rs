@@ -9,7 +9,7 @@
 
 use crate::base::limits::CONFIRMING_PINGS_MAX;
 use crate::base::{FeatureLevel, Mono, ReplicaId, Zxid};
-use crate::replication::zab::ZabConfig;
+use crate::replication::zab::config::ZabConfig;
 use std::collections::VecDeque;
 
 /// The stages of a learner, from connecting to serving clients.

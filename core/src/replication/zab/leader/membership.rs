@@ -8,9 +8,11 @@ use super::learner_progress::{Dismissal, SyncStage};
 use crate::base::{Incarnation, Now, Probe, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::Configuration;
-use crate::replication::zab::ZabOutput;
+use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::reconfiguration::{next_configuration, waits_for_listed_voters};
+use crate::replication::zab::membership::reconfiguration::{
+    next_configuration, waits_for_listed_voters,
+};
 use std::collections::BTreeMap;
 
 impl Leader {

@@ -9,11 +9,12 @@ use crate::base::event::Notice;
 use crate::base::limits::{EPOCH_MAX, SNAPSHOT_CHUNKS_MAX};
 use crate::base::{Epoch, Event, LinkId, Now, Probe};
 use crate::committed_log::{SnapshotReader, Update};
-use crate::replication::zab::ZabOutput;
+use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::message::{LeaderInfo, Message};
-use crate::replication::zab::status::Position;
-use crate::replication::zab::syncplan::{self, SyncPlan};
+use crate::replication::zab::messages::message::{LeaderInfo, Message};
+use crate::replication::zab::messages::status::Position;
+use crate::replication::zab::syncplan;
+use crate::replication::zab::syncplan::SyncPlan;
 use bytes::Bytes;
 
 impl Leader {

@@ -9,7 +9,7 @@ use super::learner_progress::SyncStage;
 use crate::base::{Event, FeatureLevel, Now, Probe, ServerId};
 use crate::committed_log::Update;
 use crate::members::{Configuration, id_list};
-use crate::replication::zab::ZabOutput;
+use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::local_state::LocalState;
 use std::collections::BTreeSet;
 use thiserror::Error;

@@ -1,0 +1,533 @@
+//! The leader: discovery, synchronisation and broadcast.
+//!
+//! Invariants:
+//!
+//! * A new epoch is durable on the leader before any learner is synchronised (ZOOKEEPER-1291). The
+//!   leader counts itself only when its log and current epoch are durable.
+//! * A learner is registered for new proposals in the same step in which its DIFF, TRUNC or SNAP is
+//!   chosen, and NEWLEADER is sent on the same stream (ZOOKEEPER-962, 1136, 3104).
+//! * Nothing is committed before a quorum has acknowledged NEWLEADER, which covers the entries of
+//!   earlier epochs as well (LogCabin issue 44). Entries are committed in order, when a quorum of
+//!   voters has acknowledged them as durable to this leader. Acknowledgements to an earlier leader
+//!   do not count.
+//!
+//! | module | content |
+//! |---|---|
+//! | this one | the leader's state, connecting and disconnecting learners, message dispatch |
+//! | [`learner_progress`] | the replication state of one learner |
+//! | [`sync`] | from the accepted epochs of a quorum to an established epoch |
+//! | [`broadcast`] | proposals, acknowledgements, commits |
+//! | [`confirm`] | the proof that this server still leads |
+//! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
+//! | [`upgrade`] | raising the feature level, and learners whose release is too old |
+//! | [`heartbeat`] | pings, and when the leader steps down |
+//! | [`handover`] | the transfer of the leadership |
+//!
+//! In ZooKeeper: `Leader` and `LearnerHandler`.
+
+mod broadcast;
+mod confirm;
+mod handover;
+mod heartbeat;
+mod learner_progress;
+mod membership;
+mod sync;
+mod upgrade;
+
+pub use upgrade::RaiseError;
+
+pub use handover::TransferError;
+
+use super::election::is_superseded;
+use super::io::ZabOutput;
+use super::links::WaitingLearner;
+use super::liveness::disk_lag::DiskLag;
+use super::liveness::failure_detector::Contact;
+use super::local_state::{LocalState, Transition};
+use super::messages::message::{LearnerInfo, Message};
+use super::messages::status::{PeerState, Status};
+use crate::base::event::Notice;
+use crate::base::{
+    Epoch, Event, Inventory, LinkId, Mono, Now, Owner, Probe, ReplicaId, ServerId, Zxid,
+};
+use crate::committed_log::{SnapshotReader, Update};
+use handover::Handover;
+use learner_progress::{LearnerProgress, SyncStage};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LeaderPhase {
+    /// Waits for the accepted epochs of a quorum.
+    Discovery,
+    /// The leader and the learners store the new epoch.
+    ProposingEpoch,
+    /// A quorum has accepted the epoch: the learners get the leader's history.
+    Synchronisation,
+    Broadcast,
+}
+
+/// A learner that serves clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SyncedLearner {
+    pub server: ServerId,
+    pub observer: bool,
+    /// False for observers, and for voters whose incarnation is not admitted yet.
+    pub voting: bool,
+    pub since: Mono,
+    /// The last entry that was sent to the learner.
+    pub sent: Zxid,
+}
+
+#[derive(Clone, Debug)]
+pub struct Leader {
+    phase: LeaderPhase,
+    epoch: Epoch,
+    learners: BTreeMap<LinkId, LearnerProgress>,
+    /// The resume point of each member that is away. The leader keeps the later entries,
+    /// because a snapshot would disconnect that member's clients.
+    absent: BTreeMap<ServerId, Zxid>,
+    /// The replicas that have promised the epoch to this leader.
+    promised: BTreeSet<ReplicaId>,
+    /// The replicas that have stored the epoch and its history.
+    synced: BTreeSet<ReplicaId>,
+    /// True once the service has received [`Update::Lead`]. A sole voter may be established long
+    /// before that.
+    serves: bool,
+    committed: Zxid,
+    next_counter: u32,
+    ping_at: Mono,
+    /// The number of the last round of pings.
+    round: u64,
+    /// The zxid of the configuration whose unchanged copy the leader commits before a
+    /// reconfiguration, to test that a quorum can still write; see `after_trial`.
+    trial_after: Option<Zxid>,
+    /// The pending confirmations: the ping round that each waits for, and the commit index at the
+    /// time of the request.
+    confirming: VecDeque<(u64, Zxid)>,
+    /// The time at which discovery, this server's log or a learner's log last made progress. It is
+    /// used only until the epoch is established.
+    progress_at: Mono,
+    elected_at: Mono,
+    /// The time at which a quorum of other servers completed the current phase. From then on, the
+    /// leader is waiting only for its own disk.
+    overtaken_at: Option<Mono>,
+    /// True if, at the last ping, this server's own disk had stopped making progress.
+    is_disk_stalled: bool,
+    disk_lag: DiskLag,
+    /// The time at which a leader that is removing itself stops waiting for its own disk.
+    removal_deadline: Option<Mono>,
+    handover: Option<Handover>,
+    /// The last [`Update::RejectGrowth`].
+    rejects_growth: bool,
+}
+
+impl Leader {
+    pub(super) fn new(local: &LocalState, now: Now) -> Leader {
+        assert!(local.is_available(), "an unavailable server leads");
+        assert!(local.may_lead(), "a server without a vote leads");
+        // The members' logs are unknown until they connect, so they may need the whole history.
+        let members = local
+            .configuration()
+            .into_iter()
+            .flat_map(|it| it.members.keys());
+        let others = members.filter(|server| **server != local.me());
+        Leader {
+            phase: LeaderPhase::Discovery,
+            epoch: Epoch::ZERO,
+            learners: BTreeMap::new(),
+            absent: others.map(|server| (*server, local.log.floor())).collect(),
+            promised: BTreeSet::new(),
+            synced: BTreeSet::new(),
+            serves: false,
+            committed: local.log.delivered(),
+            next_counter: 1,
+            ping_at: now.mono.plus_ms(local.config.ping_ms()),
+            round: 0,
+            trial_after: None,
+            confirming: VecDeque::new(),
+            progress_at: now.mono,
+            elected_at: now.mono,
+            overtaken_at: None,
+            is_disk_stalled: false,
+            disk_lag: DiskLag::new(&local.config),
+            removal_deadline: None,
+            handover: None,
+            rejects_growth: false,
+        }
+    }
+
+    pub(super) fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// The last committed zxid. It may not be durable on this server yet.
+    pub(super) fn committed(&self) -> Zxid {
+        self.committed
+    }
+
+    pub(super) fn is_established(&self) -> bool {
+        self.phase == LeaderPhase::Broadcast
+    }
+
+    pub(super) fn serves(&self) -> bool {
+        self.serves
+    }
+
+    /// Reacts to a change among the peers, the learners or the configuration.
+    pub(super) fn review(
+        &mut self,
+        local: &mut LocalState,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        self.dismiss_excluded(local, now, out);
+        // Learners are admitted only once `has_met_peers` is durable. Otherwise this server could
+        // send its first configuration to a peer, restart, and discard it as unused.
+        let learners = local
+            .epochs
+            .has_met_peers
+            .then(|| local.links.take_learners());
+        for WaitingLearner { link, server, info } in learners.into_iter().flatten() {
+            let next = self.admit(local, link, server, info, now, out);
+            if next != Transition::None {
+                return next;
+            }
+        }
+        self.drop_too_old(local, now, out);
+        if !self.is_established() {
+            self.choose_epoch(local, now, out);
+            if !local
+                .voters()
+                .is_quorum(|voter| self.may_count_on(local, voter))
+            {
+                return if self.phase == LeaderPhase::Synchronisation {
+                    local.step_down_with_penalty(Probe::SyncAbandoned, now.mono)
+                } else {
+                    Transition::Elect(Probe::VotesLost)
+                };
+            }
+            return Transition::None;
+        }
+        let has_lost_quorum = local.detector.contact() != Contact::Live;
+        let is_elsewhere = |peer: &Status| match peer.state {
+            PeerState::Following { leader } | PeerState::Suspecting { leader } => {
+                leader != local.me()
+            }
+            PeerState::Elected { .. }
+            | PeerState::Leading { .. }
+            | PeerState::LostQuorum { .. } => true,
+            // The end of such a peer's link may be queued behind data that never arrives.
+            PeerState::Unavailable | PeerState::Looking { .. } => has_lost_quorum,
+        };
+        let is_deposed = has_lost_quorum && is_superseded(local, self.epoch);
+        if is_deposed
+            || local
+                .voters()
+                .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
+        {
+            return local.step_down_with_penalty(Probe::QuorumFollowsAnother, now.mono);
+        }
+        self.review_disks(local, now, out);
+        match self.reconfigure(local, now, out) {
+            Transition::None => self.advance_handover(local, now, out),
+            next => next,
+        }
+    }
+
+    /// Decides whether the service must reject writes that grow the data. It must if the responsive
+    /// voters that have enough disk space do not form a quorum.
+    fn review_disks(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        let timeout_ms = local.config.quorum_timeout_ms();
+        let window_bytes = local.config.limits.window_bytes;
+        let is_low = |voter: ReplicaId| {
+            if voter == local.replica() {
+                return Some(local.is_disk_low);
+            }
+            let learner = self.learner(voter)?;
+            // A learner that lags by more than its window does not count: its disk report is stale.
+            let is_responsive = learner.stage >= SyncStage::NewLeaderAcked
+                && (learner.sent >= self.committed || learner.has_capacity(window_bytes))
+                && learner.is_responsive(timeout_ms, now.mono);
+            is_responsive.then_some(learner.is_disk_low)
+        };
+        let voters = local.voters();
+        // Without a responsive quorum the leader cannot decide, so it keeps its last decision.
+        if !voters.is_quorum(|voter| is_low(voter).is_some()) {
+            return;
+        }
+        let rejects = !voters.is_quorum(|voter| is_low(voter) == Some(false));
+        if std::mem::replace(&mut self.rejects_growth, rejects) != rejects {
+            out.extend(rejects.then(|| Event::Probe(Probe::GrowthRejected).into()));
+            out.push(Event::Notice(Notice::GrowthRejected(rejects)).into());
+            out.push(Update::RejectGrowth(rejects).into());
+        }
+    }
+
+    /// True if the replica is this leader, is one of its learners, or is expected to become one.
+    fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
+        let is_coming = |peer: &Status| match peer.state {
+            PeerState::Looking { position, vote } => {
+                let is_behind = peer.ensemble.is_none() || position <= local.position();
+                vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
+            }
+            // If two servers are elected, only the one with the older log or the lower id
+            // withdraws. If both withdrew, they could repeat the election forever.
+            PeerState::Elected { position } => {
+                (position, peer.replica) < (local.position(), local.replica())
+                    && local.links.is_dialled_by(peer)
+            }
+            _ => false,
+        };
+        replica == local.replica()
+            || self.learner(replica).is_some()
+            || (local.peer(replica))
+                .is_some_and(|peer| is_coming(peer) && peer.level_max >= local.level())
+    }
+
+    /// The progress of a replica. A server has at most one admitted link.
+    fn learner(&self, replica: ReplicaId) -> Option<&LearnerProgress> {
+        let mut learners = self.learners.values();
+        learners.find(|learner| learner.replica == replica)
+    }
+
+    pub(super) fn add_to(&self, inventory: &mut Inventory) {
+        // `absent`, `promised` and `synced` must outlive the links. They end with the leadership.
+        #[rustfmt::skip]
+        let Leader {
+            learners, phase: _, epoch: _, absent: _, promised: _, synced: _, serves: _,
+            committed: _, next_counter: _, ping_at: _, round: _, trial_after: _, confirming: _,
+            progress_at: _, elected_at: _, overtaken_at: _, is_disk_stalled: _, disk_lag: _,
+            removal_deadline: _, handover: _, rejects_growth: _,
+        } = self;
+        inventory.add("learners", Owner::Link, learners.keys());
+        for (link, learner) in learners {
+            let owner = Owner::OutgoingSnapshot(*link);
+            inventory.add_if("learners.transfer", owner, learner.transfer.is_some());
+        }
+    }
+
+    pub(super) fn has_link(&self, link: LinkId) -> bool {
+        self.learners.contains_key(&link)
+    }
+
+    pub(super) fn synced_learners(
+        &self,
+        local: &LocalState,
+    ) -> impl Iterator<Item = SyncedLearner> {
+        let configuration = local.voters();
+        self.learners.values().filter_map(|learner| {
+            let server = learner.replica.server;
+            Some(SyncedLearner {
+                server,
+                observer: configuration
+                    .member(server)
+                    .is_none_or(|member| member.observes),
+                voting: configuration.is_voter(learner.replica),
+                since: learner.up_to_date_at?,
+                sent: learner.sent,
+            })
+        })
+    }
+
+    fn links_at(&self, stage: SyncStage) -> Vec<LinkId> {
+        let learners = self
+            .learners
+            .iter()
+            .filter(|(_, learner)| learner.stage == stage);
+        learners.map(|(link, _)| *link).collect()
+    }
+
+    pub(super) fn state(&self, local: &LocalState) -> PeerState {
+        if self.is_established() {
+            let epoch = self.epoch;
+            return match local.detector.contact() {
+                Contact::Live => PeerState::Leading { epoch },
+                Contact::Late | Contact::Doubted | Contact::Suspected => {
+                    PeerState::LostQuorum { epoch }
+                }
+            };
+        }
+        let position = local.position();
+        PeerState::Elected { position }
+    }
+
+    // --- learners connect and disconnect ------------------------------------------------
+
+    /// Admits a learner, replacing any older link of the same server. A rejected learner gets no
+    /// response, so it retries only after `initLimit`.
+    fn admit(
+        &mut self,
+        local: &mut LocalState,
+        link: LinkId,
+        server: ServerId,
+        info: LearnerInfo,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        let is_other_ensemble = info.ensemble.is_some() && info.ensemble != local.ensemble();
+        if is_other_ensemble || !local.is_epoch_plausible(server, info.accepted, now, out) {
+            return Transition::None;
+        }
+        let mut learners = self.learners.iter();
+        if let Some((&older, _)) = learners.find(|(_, l)| l.replica.server == server) {
+            self.drop_learner(local, older, now, out);
+        }
+        let incarnation = info.incarnation;
+        let replica = ReplicaId {
+            server,
+            incarnation,
+        };
+        let status = local.links.peer(server);
+        let level_max = status.expect("only peers are admitted").level_max;
+        self.learners
+            .insert(link, LearnerProgress::new(replica, level_max, now.mono));
+        self.info_received(local, link, info.accepted, out)
+    }
+
+    /// Forgets a learner whose link has ended.
+    pub(super) fn link_down(&mut self, link: LinkId, out: &mut Vec<ZabOutput>) {
+        let Some(learner) = self.learners.remove(&link) else {
+            return;
+        };
+        if let Some(zxid) = learner.resume_point()
+            && learner.transfer.is_none()
+            && learner.dismissal.is_none()
+        {
+            self.absent.insert(learner.replica.server, zxid);
+        }
+        if learner.transfer.is_some() {
+            out.push(Event::Probe(Probe::SnapshotInterrupted).into());
+            out.push(
+                Update::SnapshotCancel {
+                    reader: SnapshotReader::Learner(link),
+                }
+                .into(),
+            );
+        }
+        if learner.stage == SyncStage::UpToDate {
+            let notice = Notice::LearnerDown(learner.replica.server);
+            out.push(Event::Notice(notice).into());
+        }
+    }
+
+    fn drop_learner(
+        &mut self,
+        local: &mut LocalState,
+        link: LinkId,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        local.links.close(link, now.mono, out);
+        local.is_changed = true;
+        self.link_down(link, out);
+    }
+
+    pub(super) fn end(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        while let Some((&link, _)) = self.learners.first_key_value() {
+            self.drop_learner(local, link, now, out);
+        }
+    }
+
+    // --- messages -----------------------------------------------------------------------
+
+    pub(super) fn message(
+        &mut self,
+        local: &mut LocalState,
+        link: LinkId,
+        message: Message,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        let Some(learner) = self.learners.get_mut(&link) else {
+            return Transition::None;
+        };
+        learner.last_contact = now.mono;
+        // While a learner truncates its log or loads a snapshot, any message counts as progress.
+        if learner.stage == SyncStage::Resetting && self.phase != LeaderPhase::Broadcast {
+            self.progress_at = now.mono;
+        }
+        match (message, learner.stage) {
+            (
+                Message::AckEpoch {
+                    promised,
+                    current,
+                    history,
+                },
+                SyncStage::EpochSent,
+            ) => {
+                learner.history = history;
+                // Each voter promises only once, so this cannot prolong the wait indefinitely.
+                if promised && self.phase == LeaderPhase::ProposingEpoch {
+                    self.progress_at = now.mono;
+                }
+                self.epoch_acked(local, link, promised, current, out)
+            }
+            (Message::SnapAck { chunks }, SyncStage::Resetting) => {
+                if let Some(transfer) = &mut learner.transfer {
+                    transfer.acked = chunks.min(transfer.sent);
+                }
+                self.transfer(local, link, out);
+                Transition::None
+            }
+            (Message::AckNewLeader { epoch }, SyncStage::NewLeaderSent) if epoch == self.epoch => {
+                learner.stage = SyncStage::NewLeaderAcked;
+                self.synced.insert(learner.replica);
+                self.newleader_acked(local, link, now, out)
+            }
+            (Message::Ack { zxid }, stage)
+                if stage >= SyncStage::Resetting && zxid <= learner.sent =>
+            {
+                if stage == SyncStage::Resetting {
+                    learner.stage = SyncStage::Syncing;
+                }
+                if learner.record_ack(zxid) && self.phase != LeaderPhase::Broadcast {
+                    self.progress_at = now.mono;
+                }
+                self.advance(local, now, out);
+                Transition::None
+            }
+            (Message::Pong { round, sent }, _) => {
+                learner.pong = round;
+                learner.ping_sent_at = sent;
+                self.count_pongs(local, now, out);
+                self.request_confirmation(local, now, out);
+                Transition::None
+            }
+            (Message::DiskLow(is_low), _) => {
+                learner.is_disk_low = is_low;
+                local.is_changed = true;
+                Transition::None
+            }
+            (Message::App(_), _) if learner.dismissal.is_some() => Transition::None,
+            (Message::App(message), SyncStage::UpToDate) => {
+                // The server id is not enough. A voter that has lost its disk may have promised a later
+                // epoch, whose leader would give its clients' locks to others.
+                let is_quorum = local.forms_quorum_with(learner.replica);
+                out.push(
+                    Update::Message {
+                        from: learner.replica.server,
+                        message,
+                        confirmed: is_quorum.then_some(self.committed),
+                    }
+                    .into(),
+                );
+                Transition::None
+            }
+            (_, _) => {
+                out.extend(Event::warning(Probe::UnexpectedFromLearner).map(Into::into));
+                self.drop_learner(local, link, now, out);
+                Transition::None
+            }
+        }
+    }
+
+    /// The link to a synchronised learner.
+    pub(super) fn app_link(&self, server: ServerId) -> Option<LinkId> {
+        self.learners
+            .iter()
+            .find(|(_, learner)| {
+                learner.replica.server == server && learner.stage == SyncStage::UpToDate
+            })
+            .map(|(link, _)| *link)
+    }
+}

@@ -1,0 +1,840 @@
+//! The links (connections) between this server and its peers, and the checks of each peer's
+//! identity.
+//!
+//! Every server dials an election link to every peer, and both ends send their [`Status`] on it.
+//! The process that responds at a peer's address is assumed to be that peer. A process that is
+//! known only from an inbound link is trusted once a dial to the peer's address has failed. If a
+//! later dial reaches a different process, the inbound process is a duplicate. An idle link is
+//! closed, because a half-open connection may look healthy forever.
+//!
+//! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
+//! server addresses have no entry in common therefore ignore each other until each has responded at
+//! an address that the other lists.
+//!
+//! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
+
+pub mod exclusion;
+
+use super::config::ZabConfig;
+use super::io::ZabOutput;
+use super::messages::message::{LearnerInfo, Message};
+use super::messages::status::Status;
+use crate::base::{
+    Addresses, EnsembleId, Inventory, LinkId, LinkKind, Mono, Output, Owner, ProcessId, ServerId,
+};
+use crate::members::join_host;
+use exclusion::Removals;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// How many duplicate processes are remembered.
+const DUPLICATES_MAX: usize = 64;
+
+/// Maximum number of addresses that are tried for one peer.
+const ADDRESSES_MAX: usize = 4;
+
+/// Whether the process at the other end of an election link is the server that it claims to be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Trust {
+    Unverified,
+    Trusted,
+    /// Another process responded at the server's address, so the process on this link is dead or a
+    /// duplicate.
+    Superseded,
+    /// The process sent a status after it was superseded, so it is alive and is a duplicate.
+    Duplicate,
+}
+
+#[derive(Clone, Debug)]
+struct Link {
+    peer: ServerId,
+    kind: LinkKind,
+    /// Orders the links by when they were dialled or accepted.
+    serial: u64,
+    is_up: bool,
+    source: Option<IpAddr>,
+    opened_at: Mono,
+    last_contact: Mono,
+    trust: Trust,
+    status: Option<Arc<Status>>,
+    /// The other end considers this process a duplicate.
+    rejects: bool,
+    /// The first message of a learner that no leader has admitted yet.
+    waiting: Option<LearnerInfo>,
+}
+
+/// How this server dials one peer.
+#[derive(Clone, Debug)]
+struct Dialler {
+    /// The addresses to try, in order. Never empty.
+    addresses: Vec<Arc<str>>,
+    /// The number of consecutive failed dials.
+    failures: usize,
+    /// The election link that is up or being dialled, and its address.
+    link: Option<(LinkId, Arc<str>)>,
+    /// When to dial if there is no link.
+    dial_at: Mono,
+    /// A dial has failed or has returned a status.
+    was_tried: bool,
+    /// The last process that connected to this server with the peer's id. When a different process
+    /// connects, this server redials immediately, because the peer has probably restarted.
+    last_inbound: Option<ProcessId>,
+    /// The last process that responded at one of the addresses. A peer that has not yet verified
+    /// this server by dialling it may close every link from this server, so the value is kept after
+    /// the link has closed.
+    listed: Option<ProcessId>,
+    /// True if the process that last responded at a configured address belongs to an ensemble, and
+    /// every dial since has returned a status.
+    has_data: bool,
+}
+
+/// A learner whose first message has been held back.
+pub struct WaitingLearner {
+    pub link: LinkId,
+    pub server: ServerId,
+    pub info: LearnerInfo,
+}
+
+#[derive(Clone, Debug)]
+pub struct Links {
+    me: ServerId,
+    process: ProcessId,
+    /// Initial and maximum backoff before a redial, in ms.
+    wait_ms: (u64, u64),
+    /// How long this server may take to verify an inbound process by dialling the peer's address,
+    /// in ms. After that time, the process is trusted without verification.
+    verify_ms: u64,
+    serial: u64,
+    ensemble: Option<EnsembleId>,
+    /// The addresses from `zoo.cfg` and from the configuration in the log.
+    configured: Addresses,
+    /// Whether to close links to servers of other deployments. It is false if this server's address
+    /// list is not sufficient to distinguish such servers from its peers.
+    pub checks_deployment: bool,
+    diallers: BTreeMap<ServerId, Dialler>,
+    links: BTreeMap<LinkId, Link>,
+    /// The latest status of each peer that belongs to this server's ensemble or to no ensemble yet.
+    /// A peer is omitted if either server excludes the other as a removed member.
+    peers: BTreeMap<ServerId, Arc<Status>>,
+    pub(super) removals: Removals,
+    pub(super) excluded: BTreeSet<ServerId>,
+    /// The statuses of the peers that exclude this server. A peer is omitted if its configuration
+    /// is older than this server's.
+    pub(super) excluded_by: Vec<Arc<Status>>,
+    /// The last addresses of removed servers, for certificate checks.
+    pub(super) former: Addresses,
+    /// The last [`Output::PeerAddresses`].
+    reported: Addresses,
+    /// Known duplicates: processes that used a peer's server id while another process responded at
+    /// that peer's address. A duplicate is trusted again only once it responds at that address.
+    duplicates: VecDeque<ProcessId>,
+    /// For each server, the last time that a link was closed because the two ends had no address in
+    /// common.
+    unrecognised: BTreeMap<ServerId, Mono>,
+    /// The earliest `dial_at`, which is read far more often than it changes.
+    dial_at: Option<Mono>,
+}
+
+impl Links {
+    pub fn new(config: &ZabConfig) -> Links {
+        // The backoff must be shorter than `syncLimit`, because an empty server waits only that
+        // long for an existing ensemble to contact it before it bootstraps.
+        let (first_ms, longest_ms) = config.redial_wait_ms;
+        let longest_ms = longest_ms.min(config.sync_limit_ms() / 2);
+        Links {
+            me: config.me,
+            process: config.process,
+            wait_ms: (first_ms.min(longest_ms).max(1), longest_ms.max(1)),
+            verify_ms: config.leader_timeout_ms(),
+            serial: 0,
+            ensemble: None,
+            configured: Addresses::new(),
+            checks_deployment: true,
+            diallers: BTreeMap::new(),
+            links: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            removals: Removals::default(),
+            excluded: BTreeSet::new(),
+            excluded_by: Vec::new(),
+            former: Addresses::new(),
+            reported: Addresses::new(),
+            duplicates: VecDeque::new(),
+            unrecognised: BTreeMap::new(),
+            dial_at: None,
+        }
+    }
+
+    /// Sets this server's ensemble, and the addresses from its file and its log.
+    pub fn configure(&mut self, ensemble: Option<EnsembleId>, addresses: Addresses) {
+        self.ensemble = ensemble;
+        self.configured = addresses;
+    }
+
+    pub(super) fn add_to(&self, inventory: &mut Inventory) {
+        // `duplicates` and `unrecognised` must outlive the links. The former has a fixed capacity, and
+        // the entries of the latter expire.
+        #[rustfmt::skip]
+        let Links {
+            diallers, links, peers, excluded_by, me: _, process: _, wait_ms: _, verify_ms: _,
+            serial: _, ensemble: _, configured: _, checks_deployment: _, removals: _, excluded: _,
+            former: _, reported: _, duplicates: _, unrecognised: _, dial_at: _,
+        } = self;
+        inventory.add("links", Owner::Link, links.keys());
+        let dialled = diallers.values().filter_map(|it| it.link.as_ref());
+        inventory.add("diallers", Owner::Link, dialled.map(|(link, _)| link));
+        inventory.add("peers", Owner::Peer, peers.keys());
+        let excluding = excluded_by.iter().map(|status| &status.replica.server);
+        inventory.add("excluded_by", Owner::Peer, excluding);
+    }
+
+    // --- peer statuses ------------------------------------------------------------------------
+
+    /// The status of a peer that is empty or belongs to this server's ensemble.
+    pub fn peer(&self, server: ServerId) -> Option<&Status> {
+        self.peers.get(&server).map(Arc::as_ref)
+    }
+
+    pub fn peers(&self) -> impl Iterator<Item = &Status> {
+        self.peers.values().map(Arc::as_ref)
+    }
+
+    /// The trusted servers of other ensembles. The flag is true if the other server dialled the
+    /// link.
+    pub fn other_ensemble_peers(&self) -> impl Iterator<Item = (&Status, bool)> {
+        self.links.iter().filter_map(|(id, link)| {
+            let status = link.status.as_deref()?;
+            let counts = link.trust == Trust::Trusted && status.is_outside_of(self.ensemble);
+            counts.then_some((status, !id.is_dialled()))
+        })
+    }
+
+    /// The removed servers that are running and could catch up if they were added again.
+    pub fn connected_but_excluded(&self) -> BTreeSet<ServerId> {
+        let statuses = self.links.values().filter_map(|link| link.status.as_ref());
+        let own = statuses.filter(|status| !status.is_outside_of(self.ensemble));
+        let servers = own.map(|status| status.replica.server);
+        servers.filter(|id| self.excluded.contains(id)).collect()
+    }
+
+    /// True if this server has dialled the peer, and can therefore also open a learner link to it.
+    pub fn can_dial(&self, server: ServerId) -> bool {
+        self.dialled_peer(server).is_some()
+    }
+
+    /// True if the peer has dialled this server, and can therefore also open a learner link to it.
+    pub fn is_dialled_by(&self, peer: &Status) -> bool {
+        let accepted = self.accepted(peer.replica.server);
+        let mut statuses = accepted.filter_map(|(_, link)| link.status.as_ref());
+        statuses.any(|status| status.process == peer.process)
+    }
+
+    /// The servers that responded at a configured address and belong to an ensemble, including
+    /// those that close every link to this server.
+    pub fn listed_with_data(&self) -> impl Iterator<Item = ServerId> {
+        let diallers = self.diallers.iter();
+        diallers.filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
+    }
+
+    /// True once a dial to every known server has either returned a status or failed.
+    pub fn has_tried_all(&self) -> bool {
+        self.diallers.values().all(|dialler| dialler.was_tried)
+    }
+
+    /// The servers for which a duplicate process is connected.
+    pub fn duplicated(&self) -> impl Iterator<Item = ServerId> {
+        let links = self.links.values();
+        links.filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
+    }
+
+    /// The servers that consider this process a duplicate.
+    pub fn rejecting(&self) -> impl Iterator<Item = ServerId> {
+        let links = self.links.values();
+        links.filter_map(|link| link.rejects.then_some(link.peer))
+    }
+
+    /// The servers that are not peers because they have no address in common with this one.
+    pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
+        let servers = self.unrecognised.keys().copied();
+        servers.filter(|server| !self.peers.contains_key(server))
+    }
+
+    /// The processes that have dialled in and are accepted although they have no address in common
+    /// with this server.
+    pub fn recognised(&self) -> Vec<ProcessId> {
+        let accepted = self.links.iter().filter(|(id, _)| !id.is_dialled());
+        let statuses = accepted.filter_map(|(_, link)| link.status.as_deref());
+        let unrelated = statuses.filter(|status| !self.shares_address(status));
+        unrelated.map(|status| status.process).collect()
+    }
+
+    /// True if, for at least one server id, the sender reports an address that this server's file
+    /// or log also lists for that id. The relation is symmetric.
+    fn shares_address(&self, status: &Status) -> bool {
+        status.addresses.iter().any(|(server, theirs)| {
+            let ours = self.configured.get(server);
+            ours.is_some_and(|ours| theirs.iter().any(|address| ours.contains(address)))
+        })
+    }
+
+    /// The election links that `server` has opened to this server.
+    fn accepted(&self, server: ServerId) -> impl Iterator<Item = (&LinkId, &Link)> {
+        self.links.iter().filter(move |(id, link)| {
+            !id.is_dialled() && link.peer == server && link.kind == LinkKind::Election
+        })
+    }
+
+    /// The serial number and the last status of the election link that this server has dialled to
+    /// `server`. Returns `None` if that link has reached another ensemble or deployment.
+    fn dialled_peer(&self, server: ServerId) -> Option<(u64, &Arc<Status>)> {
+        let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
+        let link = &self.links[id];
+        let status = link.status.as_ref()?;
+        let is_peer = link.trust == Trust::Trusted && !status.is_outside_of(self.ensemble);
+        is_peer.then_some((link.serial, status))
+    }
+
+    // --- inputs ---------------------------------------------------------------------------------
+
+    /// Records that a link is up. Returns false if it was closed while it was being dialled.
+    pub fn up(
+        &mut self,
+        id: LinkId,
+        peer: ServerId,
+        kind: LinkKind,
+        source: Option<IpAddr>,
+        now: Mono,
+    ) -> bool {
+        if !id.is_dialled() {
+            self.insert(id, peer, kind, now);
+        }
+        let Some(link) = self.links.get_mut(&id) else {
+            return false;
+        };
+        link.is_up = true;
+        link.source = source;
+        link.last_contact = now;
+        true
+    }
+
+    /// Limits an excluded server to its newest election link, so that it cannot use up the links
+    /// that this server accepts. Returns false if the new link `id` was closed, which happens if it
+    /// is a learner link from an excluded server.
+    pub fn limit_excluded(&mut self, id: LinkId, now: Mono, out: &mut Vec<ZabOutput>) -> bool {
+        let Link { peer, kind, .. } = self.links[&id];
+        if id.is_dialled() || !self.excluded.contains(&peer) {
+            return true;
+        }
+        let closed = match kind {
+            LinkKind::Learner => vec![id],
+            LinkKind::Election => {
+                let all = self.accepted(peer).map(|(other, _)| *other);
+                all.filter(|other| *other != id).collect()
+            }
+        };
+        for link in closed {
+            self.close(link, now, out);
+        }
+        kind == LinkKind::Election
+    }
+
+    /// Removes a link that has ended. Returns its kind if it was open.
+    pub fn down(&mut self, id: LinkId, now: Mono) -> Option<LinkKind> {
+        let link = self.links.remove(&id)?;
+        if let Some(dialler) = self.diallers.get_mut(&link.peer)
+            && dialler.link.take_if(|(own, _)| *own == id).is_some()
+        {
+            let rounds = dialler.failures / dialler.addresses.len();
+            let wait_ms = self.wait_ms.0.saturating_mul(1 << rounds.min(16));
+            dialler.dial_at = now.plus_ms(wait_ms.min(self.wait_ms.1));
+            if link.status.is_none() && !link.rejects {
+                dialler.has_data = false;
+                self.dial_failed(link.peer);
+            } else if link.status.is_some() && link.trust == Trust::Unverified {
+                self.unrecognised.insert(link.peer, now);
+                self.dial_failed(link.peer);
+            }
+        }
+        Some(link.kind)
+    }
+
+    /// Records that the peer is not at the dialled address, so a process that dials in may take its
+    /// place.
+    fn dial_failed(&mut self, server: ServerId) {
+        if let Some(dialler) = self.diallers.get_mut(&server) {
+            dialler.failures += 1;
+            dialler.was_tried = true;
+        }
+        self.trust_accepted(server);
+    }
+
+    /// Trusts the processes that have dialled in as `server`, except for known duplicates.
+    fn trust_accepted(&mut self, server: ServerId) {
+        for link in self.links.values_mut().filter(|link| link.peer == server) {
+            let process = link.status.as_ref().map(|status| status.process);
+            if process.is_some_and(|process| !self.duplicates.contains(&process)) {
+                link.trust = Trust::Trusted;
+            }
+        }
+    }
+
+    /// Records a heartbeat if a trusted link repeats its status. Returns false if the status has
+    /// changed.
+    pub fn record_heartbeat(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        let is_repeated = link.trust == Trust::Trusted && link.status.as_ref() == Some(status);
+        if is_repeated {
+            link.last_contact = now;
+        }
+        is_repeated
+    }
+
+    /// Handles a status that has arrived on an election link.
+    pub fn received(
+        &mut self,
+        id: LinkId,
+        status: Arc<Status>,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        let is_other_ensemble = status.is_outside_of(self.ensemble);
+        // A status that declares this server's ensemble retired is trusted even without a common
+        // address, because stopping by mistake is safer than running two ensembles.
+        let retires = (self.ensemble).is_some_and(|own| status.retired.contains(&own));
+        // A sender with no address in common is trusted only once its status lists this process in
+        // `recognised`. The first status on a link is inconclusive, because the sender does not
+        // know yet which process has dialled it.
+        let is_undecided =
+            !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
+        let link = self.links.get_mut(&id).expect("the link is open");
+        let server = link.peer;
+        let process = status.process;
+        let has_data = status.ensemble.is_some();
+        // Keep the link open if the sender is the sole voter of another ensemble. Such a server
+        // stops serving when it sees that this ensemble lists it as a member, but it may resume
+        // when the link closes (see `LocalState::check_peers`).
+        let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
+        let is_first = link.status.replace(status).is_none();
+        link.last_contact = now;
+        link.rejects = false;
+        let was_trusted = link.trust == Trust::Trusted;
+        let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
+        let dialler = self.diallers.get_mut(&server);
+        link.trust = match link.trust {
+            Trust::Unverified if id.is_dialled() && is_undecided => Trust::Unverified,
+            _ if id.is_dialled() => Trust::Trusted,
+            Trust::Superseded => Trust::Duplicate,
+            Trust::Unverified if self.duplicates.contains(&process) => Trust::Superseded,
+            Trust::Unverified if dialler.is_none() || is_overdue => Trust::Trusted,
+            trust @ (Trust::Unverified | Trust::Trusted | Trust::Duplicate) => trust,
+        };
+        let Some(dialler) = dialler else { return };
+        if id.is_dialled() {
+            dialler.listed = Some(process);
+            let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
+            if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
+                dialler.has_data = has_data;
+            }
+            if link.trust != Trust::Trusted {
+                return;
+            }
+            dialler.was_tried = true;
+            let has_other_addresses = dialler.addresses.len() > 1;
+            if !is_other_ensemble {
+                dialler.failures = 0;
+            } else if !was_trusted {
+                self.dial_failed(server);
+            } else {
+                self.trust_accepted(server);
+                if has_other_addresses {
+                    self.close(id, now, out);
+                } else if may_redial {
+                    // Another ensemble responded, but the host name may now resolve to the real
+                    // peer.
+                    self.redial(server, now, out);
+                }
+            }
+        } else if is_first && !is_other_ensemble {
+            // The peer has connected, so it is running. Redial it now, because a dial that began
+            // while it was down may take seconds to time out.
+            let is_new = dialler.last_inbound.replace(process) != Some(process);
+            let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
+            // Two servers that reject each other's links must not redial in a tight loop.
+            let may_repeat = !self.unrecognised.contains_key(&server);
+            if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up) {
+                self.redial(server, now, out);
+            }
+        }
+    }
+
+    /// Records that the other end of an election link considers this process a duplicate.
+    pub fn rejected(&mut self, id: LinkId, now: Mono) {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        link.status = None;
+        link.last_contact = now;
+        link.rejects = true;
+    }
+
+    /// Keeps a learner's first message until [`Links::take_learners`].
+    pub fn hold_learner_info(&mut self, id: LinkId, info: LearnerInfo) {
+        self.links.get_mut(&id).expect("the link is open").waiting = Some(info);
+    }
+
+    /// Removes and returns each waiting learner whose process is the one that this server trusts
+    /// for the learner's server id.
+    pub fn take_learners(&mut self) -> Vec<WaitingLearner> {
+        let mut learners = Vec::new();
+        for (id, link) in &mut self.links {
+            let trusted = self.peers.get(&link.peer).map(|status| status.process);
+            let info = link.waiting.take_if(|info| Some(info.process) == trusted);
+            learners.extend(info.map(|info| WaitingLearner {
+                link: *id,
+                server: link.peer,
+                info,
+            }));
+        }
+        learners
+    }
+
+    // --- verifying and dialling -------------------------------------------------------------------
+
+    /// Closes the links to servers of another deployment. They dial this server if it now has the
+    /// IP address that one of their members used to have. The ensemble id does not distinguish them
+    /// from real peers, because this server's disk may be a restored copy of one of their disks.
+    ///
+    /// A peer belongs to this deployment if it shares an address with this server, or has responded
+    /// at an address that this server dials. If this server is empty, it also accepts the other
+    /// members of such a peer's ensemble.
+    fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        if !self.checks_deployment || self.configured.len() <= 1 {
+            return;
+        }
+        let is_related = |link: &Link| {
+            let status = link.status.as_deref()?;
+            let dialler = self.diallers.get(&link.peer);
+            let is_listed = dialler.is_some_and(|dialler| dialler.listed == Some(status.process));
+            (is_listed || self.shares_address(status)).then_some((status.process, status.ensemble))
+        };
+        let related: Vec<_> = self.links.values().filter_map(is_related).collect();
+        let is_empty = self.ensemble.is_none();
+        let is_unrelated = |status: &Arc<Status>| {
+            !related.iter().any(|(process, ensemble)| {
+                *process == status.process
+                    || is_empty && ensemble.is_some() && *ensemble == status.ensemble
+            })
+        };
+        for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
+            self.unrecognised.insert(self.links[&link].peer, now);
+            self.close(link, now, out);
+        }
+    }
+
+    /// Decides which process to trust for each server id, updates the peers' addresses, and starts
+    /// the dials that are due. Called after every change.
+    pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        // Keep a server in `unrecognised` long enough for the dialler to try all of that server's
+        // addresses and return to the same one.
+        let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
+        (self.unrecognised).retain(|_, at| now < at.plus_ms(remember_ms));
+        self.close_other_deployments(now, out);
+        for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            self.verify(server, now, out);
+        }
+        self.select_peers();
+        self.update_diallers(now, out);
+        for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            let dialler = &self.diallers[&server];
+            if dialler.link.is_none() && dialler.dial_at <= now {
+                let address = dialler.addresses[dialler.failures % dialler.addresses.len()].clone();
+                let link = self.dial(server, LinkKind::Election, address.clone(), now, out);
+                self.diallers.get_mut(&server).expect("just seen").link = Some((link, address));
+            }
+        }
+        let idle = self.diallers.values().filter(|d| d.link.is_none());
+        self.dial_at = idle.map(|dialler| dialler.dial_at).min();
+    }
+
+    /// Compares the processes that have dialled in as `server` with the one that responds at its
+    /// address.
+    fn verify(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let Some((serial, dialled)) = self.dialled_peer(server) else {
+            return;
+        };
+        let dialled = dialled.clone();
+        let accepted: Vec<LinkId> = self.accepted(server).map(|(id, _)| *id).collect();
+        for id in accepted {
+            let link = self.links.get_mut(&id).expect("just seen");
+            let Some(status) = &link.status else { continue };
+            if status.process == dialled.process {
+                link.trust = Trust::Trusted;
+                self.duplicates.retain(|process| *process != status.process);
+            } else if status.is_outside_of(self.ensemble) {
+                link.trust = Trust::Unverified;
+            } else if matches!(link.trust, Trust::Superseded | Trust::Duplicate) {
+                continue;
+            } else if link.serial > serial {
+                // The peer may have restarted, and the dialled link may be dead.
+                link.trust = Trust::Unverified;
+                return self.redial(server, now, out);
+            } else {
+                link.trust = Trust::Superseded;
+                // Do not record the process id of an excluded server as a duplicate, because that
+                // server could have sent the process id of a member.
+                if !self.excluded.contains(&server) {
+                    if self.duplicates.len() == DUPLICATES_MAX {
+                        self.duplicates.pop_front();
+                    }
+                    self.duplicates.push_back(status.process);
+                }
+                let message = Message::Duplicate;
+                out.push(ZabOutput::Send { link: id, message });
+            }
+        }
+    }
+
+    /// Selects the status of each peer. The process on the link that this server dialled takes
+    /// precedence. Without such a link, the process on the newest trusted inbound link is used.
+    fn select_peers(&mut self) {
+        let mut trusted: Vec<(bool, u64, &Arc<Status>)> = Vec::new();
+        for (id, link) in &self.links {
+            if let Some(status) = &link.status
+                && link.trust == Trust::Trusted
+                && !status.is_outside_of(self.ensemble)
+            {
+                trusted.push((id.is_dialled(), link.serial, status));
+            }
+        }
+        trusted.sort_by_key(|(is_dialled, serial, _)| (*is_dialled, *serial));
+        let chosen = trusted.iter();
+        let chosen = chosen.map(|(.., status)| (status.replica.server, Arc::clone(status)));
+        let mut peers: BTreeMap<_, _> = chosen.collect();
+        let all = self.links.values().filter_map(|link| link.status.as_ref());
+        for status in all.chain(self.peers.values()) {
+            if let Some(chosen) = peers.get_mut(&status.replica.server)
+                && chosen.process == status.process
+                && chosen.sequence < status.sequence
+            {
+                *chosen = status.clone();
+            }
+        }
+        peers.retain(|_, status| !status.is_outside_of(self.ensemble));
+        self.excluded = self.removals.excluded(&peers, |id| self.is_known(id));
+        self.excluded.remove(&self.me);
+        peers.retain(|server, _| !self.excluded.contains(server));
+        let excludes_me = |status: &Status| status.excluded.contains(&self.me);
+        self.excluded_by = (peers.values())
+            .filter(|peer| excludes_me(peer) && peer.configuration >= self.removals.configuration)
+            .cloned()
+            .collect();
+        peers.retain(|_, status| !excludes_me(status));
+        self.peers = peers;
+    }
+
+    /// True if this server trusts what `server` reports about other servers. If peers are
+    /// identified by certificates, it trusts only the servers in its `zoo.cfg` or its membership,
+    /// because a relayed address determines which certificate is valid for a server id.
+    fn is_known(&self, server: ServerId) -> bool {
+        !self.removals.identifies_peers
+            || self.configured.contains_key(&server)
+            || self.removals.members.contains(&server)
+    }
+
+    /// The source addresses of peers that have dialled in and list themselves with a wildcard
+    /// address. This may be the only way to reach a voter whose address is missing from every
+    /// `zoo.cfg`.
+    fn source_addresses(&self) -> Addresses {
+        let address = |(id, status): (&ServerId, &Arc<Status>)| {
+            let own = status.file.0.get(id).filter(|own| own.is_wildcard())?;
+            let is_its = |link: &&Link| {
+                link.status
+                    .as_ref()
+                    .is_some_and(|s| s.process == status.process)
+            };
+            let source = self
+                .accepted(*id)
+                .map(|(_, link)| link)
+                .find(is_its)?
+                .source?;
+            Some((*id, vec![join_host(&source.to_string(), own.port).into()]))
+        };
+        self.peers.iter().filter_map(address).collect()
+    }
+
+    /// Updates the addresses to dial for each peer. They are tried in this order: the configured
+    /// addresses, those that the peer reports for itself, those that other peers relay, and the
+    /// source address of the peer's own connection.
+    fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        let mut all = self.configured.clone();
+        let peers = self.peers.iter();
+        let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
+        // A removed server must find the leader too, which adds it again only if it is connected.
+        let known = self.peers.values().chain(&self.excluded_by);
+        let known = known.filter(|status| self.is_known(status.replica.server));
+        let relayed = known.flat_map(|status| &status.addresses);
+        let sources = self.source_addresses();
+        for (server, addresses) in stated.chain(relayed).chain(&sources) {
+            for address in addresses {
+                let known = all.entry(*server).or_default();
+                if known.len() < ADDRESSES_MAX && !known.contains(address) {
+                    known.push(address.clone());
+                }
+            }
+        }
+        all.remove(&self.me);
+        for (server, addresses) in &all {
+            let dialler = self.diallers.entry(*server).or_insert_with(|| Dialler {
+                addresses: Vec::new(),
+                failures: 0,
+                link: None,
+                dial_at: now,
+                was_tried: false,
+                last_inbound: None,
+                listed: None,
+                has_data: false,
+            });
+            if dialler.addresses != *addresses {
+                dialler.addresses.clone_from(addresses);
+            }
+        }
+        // A link that works stays open even if its address is no longer known.
+        (self.diallers)
+            .retain(|server, dialler| all.contains_key(server) || dialler.link.is_some());
+        for server in &self.excluded {
+            if let Some(former) = self.former.get(server) {
+                all.entry(*server).or_insert_with(|| former.clone());
+            }
+        }
+        if all != self.reported {
+            self.reported = all.clone();
+            out.push(Output::PeerAddresses(all).into());
+        }
+    }
+
+    /// Closes the link to a server's address and resets the backoff, so that the next dial starts
+    /// immediately with the first address.
+    fn redial(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let dialler = self.diallers.get_mut(&server).expect("it has an address");
+        dialler.failures = 0;
+        dialler.dial_at = now;
+        if let Some((link, _)) = dialler.link.take() {
+            self.close(link, now, out);
+        }
+    }
+
+    /// Closes the link to a server's address, which may be out of date. The server is redialled
+    /// after a backoff.
+    pub fn disconnect(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let dialler = self.diallers.get(&server);
+        if let Some((link, _)) = dialler.and_then(|dialler| dialler.link.clone()) {
+            self.close(link, now, out);
+        }
+    }
+
+    /// Opens a learner link at the address of the election link. `None` if there is no such link.
+    pub fn dial_leader(
+        &mut self,
+        leader: ServerId,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) -> Option<LinkId> {
+        self.dialled_peer(leader)?;
+        let (_, address) = self.diallers[&leader].link.clone()?;
+        Some(self.dial(leader, LinkKind::Learner, address, now, out))
+    }
+
+    fn dial(
+        &mut self,
+        to: ServerId,
+        kind: LinkKind,
+        address: Arc<str>,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) -> LinkId {
+        let link = LinkId::dialled(self.serial + 1);
+        self.insert(link, to, kind, now);
+        let dial = Output::Dial {
+            link,
+            to,
+            kind,
+            address,
+        };
+        out.push(dial.into());
+        link
+    }
+
+    fn insert(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) {
+        self.serial += 1;
+        let link = Link {
+            peer,
+            kind,
+            serial: self.serial,
+            is_up: false,
+            source: None,
+            opened_at: now,
+            last_contact: now,
+            trust: Trust::Unverified,
+            status: None,
+            rejects: false,
+            waiting: None,
+        };
+        self.links.insert(id, link);
+    }
+
+    /// The time at which [`Links::reconcile`] must be called to start the next dial.
+    pub fn deadline(&self) -> Option<Mono> {
+        self.dial_at
+    }
+
+    // --- sending and closing ----------------------------------------------------------------------
+
+    /// Sends this server's status on every election link that is up, and a rejection to duplicates.
+    pub fn broadcast(&self, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
+        for (id, link) in &self.links {
+            if link.kind == LinkKind::Election && link.is_up {
+                let message = match link.trust {
+                    Trust::Unverified | Trust::Trusted => Message::Status(status.clone()),
+                    Trust::Superseded | Trust::Duplicate => Message::Duplicate,
+                };
+                out.push(ZabOutput::Send { link: *id, message });
+            }
+        }
+    }
+
+    /// The server and the kind of an open link.
+    pub fn peer_and_kind(&self, id: LinkId) -> Option<(ServerId, LinkKind)> {
+        self.links.get(&id).map(|link| (link.peer, link.kind))
+    }
+
+    /// The election links on which nothing has arrived for `timeout_ms`.
+    pub fn idle_links(&self, now: Mono, timeout_ms: u64) -> Vec<LinkId> {
+        let is_idle = |link: &Link| link.is_up && link.last_contact.plus_ms(timeout_ms) <= now;
+        self.ids(|_, link| link.kind == LinkKind::Election && is_idle(link))
+    }
+
+    /// The learner links that other servers opened at `before` or earlier.
+    pub fn learner_links_before(&self, before: Mono) -> Vec<LinkId> {
+        self.ids(|id, link| {
+            link.kind == LinkKind::Learner && !id.is_dialled() && link.opened_at <= before
+        })
+    }
+
+    fn ids(&self, is_wanted: impl Fn(LinkId, &Link) -> bool) -> Vec<LinkId> {
+        let links = self.links.iter();
+        let wanted = links.filter(|(id, link)| is_wanted(**id, link));
+        wanted.map(|(id, _)| *id).collect()
+    }
+
+    pub fn close(&mut self, link: LinkId, now: Mono, out: &mut Vec<ZabOutput>) {
+        if self.down(link, now).is_some() {
+            out.push(Output::LinkClose { link }.into());
+        }
+    }
+
+    pub fn close_all(&mut self, out: &mut Vec<ZabOutput>) {
+        self.diallers.clear();
+        self.peers.clear();
+        for link in std::mem::take(&mut self.links).into_keys() {
+            out.push(Output::LinkClose { link }.into());
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Tests of Zab on a cluster in memory. The transcripts in `testdata` are a good place to start reading.
+
+// The test cluster.
+mod cluster;
+mod disk;
+mod invariants;
+mod schedule;
+
+mod boot;
+mod disk_faults;
+mod every_order;
+mod failure_detector;
+mod history;
+mod import;
+mod liveness;
+mod randomised;
+mod removal;
+mod repair;
+mod scripts;
+mod suspicion;
+mod upgrade;
