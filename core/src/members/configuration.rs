@@ -214,7 +214,7 @@ impl Configuration {
 
     /// True if the replicas for which `agrees` holds are a majority of the voters on every side.
     pub fn is_quorum(&self, agrees: impl Fn(ReplicaId) -> bool) -> bool {
-        self.reached(agrees)
+        self.quorum_value(agrees)
     }
 
     /// True if these two replicas are a quorum. Unlike [`Self::is_quorum`], this does not allocate.
@@ -227,7 +227,7 @@ impl Configuration {
 
     /// The greatest value `v` such that `value_of` is at least `v` for a quorum. For example, given
     /// each voter's last acknowledged zxid, this is the commit index.
-    pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
+    pub fn quorum_value<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
         let reached = self.sides().map(|members| {
             let mut values: Vec<T> = voters(members).map(&value_of).collect();
             values.sort_unstable();
@@ -565,7 +565,7 @@ mod tests {
                 .rev()
                 .find(|v| held.iter().filter(|value| *value >= v).count() > held.len() / 2);
             let voters = configuration(held.len() as u16, 1);
-            let reached = voters.reached(|voter| held[usize::from(voter.server.0) - 1]);
+            let reached = voters.quorum_value(|voter| held[usize::from(voter.server.0) - 1]);
             prop_assert_eq!(Some(reached), counted);
         }
     }

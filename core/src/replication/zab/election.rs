@@ -35,7 +35,8 @@ impl Penalty {
     /// elected and to fail too.
     pub(super) fn after_failure(self, local: &LocalState, now: Mono) -> Penalty {
         let config = &local.config;
-        let ticks = local.voters().members.len() as u64 * (config.init_limit + config.sync_limit);
+        let ticks = local.expect_configuration().members.len() as u64
+            * (config.init_limit + config.sync_limit);
         Penalty {
             failed_at: now,
             expires_at: local.after_ticks(now, ticks),

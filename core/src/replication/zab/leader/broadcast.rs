@@ -45,7 +45,7 @@ impl Leader {
     fn last_for(&self, local: &LocalState, learner: &LearnerProgress) -> Zxid {
         if let Some(dismissal) = learner.dismissal {
             dismissal.last
-        } else if local.voters().is_voter(learner.replica) {
+        } else if local.expect_configuration().is_voter(learner.replica) {
             local.log.last()
         } else {
             self.committed
@@ -94,11 +94,13 @@ impl Leader {
     }
 
     /// Commits what is durable on a quorum.
-    pub fn advance(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+    pub fn try_commit(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         if self.phase != LeaderPhase::Broadcast {
             return;
         }
-        let committed = local.voters().reached(|voter| self.held_by(local, voter));
+        let committed = local
+            .expect_configuration()
+            .quorum_value(|voter| self.held_by(local, voter));
         let committed = self.wait_for_own_disk(local, committed, now);
         if committed > self.committed {
             assert!(
@@ -125,7 +127,7 @@ impl Leader {
 
     /// True if the other voters form a responsive quorum that is ahead of this server's disk.
     pub fn is_quorum_ahead(&self, local: &LocalState) -> bool {
-        local.voters().is_quorum(|voter| {
+        local.expect_configuration().is_quorum(|voter| {
             self.held_by(local, voter) > local.durable
                 && self.learner(voter).is_some_and(|it| !it.is_stalled)
         })
@@ -138,7 +140,7 @@ impl Leader {
     fn wait_for_own_disk(&mut self, local: &LocalState, reached: Zxid, now: Now) -> Zxid {
         if reached <= local.durable
             || local.disk_full
-            || local.voters().member(local.me()).is_some()
+            || local.expect_configuration().member(local.me()).is_some()
         {
             return reached;
         }
@@ -204,7 +206,7 @@ impl Leader {
                 }
                 .into(),
             );
-            self.advance(local, now, out);
+            self.try_commit(local, now, out);
         } else {
             self.establish(local, out);
         }

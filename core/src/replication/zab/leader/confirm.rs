@@ -39,7 +39,7 @@ impl Leader {
 
     /// The round and the send time of the last ping that a quorum has acknowledged.
     pub fn last_confirmed_ping(&self, local: &LocalState, now: Now) -> (u64, Mono) {
-        local.voters().reached(|voter| {
+        local.expect_configuration().quorum_value(|voter| {
             if voter == local.replica() {
                 return (self.round, now.mono);
             }

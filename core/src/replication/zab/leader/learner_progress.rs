@@ -67,7 +67,7 @@ pub(super) struct LearnerProgress {
     /// The last zxid and the size of every unacknowledged batch of entries.
     in_flight: VecDeque<(Zxid, usize)>,
     bytes_in_flight: usize,
-    pub(super) transfer: Option<SnapshotTransfer>,
+    pub(super) snapshot: Option<SnapshotTransfer>,
     pub(super) up_to_date_at: Option<Mono>,
     /// The round and the send time of the last ping that the learner has acknowledged.
     pub(super) pong: u64,
@@ -101,7 +101,7 @@ impl LearnerProgress {
             acked: Zxid::ZERO,
             in_flight: VecDeque::new(),
             bytes_in_flight: 0,
-            transfer: None,
+            snapshot: None,
             up_to_date_at: None,
             pong: 0,
             ping_sent_at: Mono(0),

@@ -83,7 +83,7 @@ impl Leader {
         let waited_ms = local.disk_waiting_since.map(|at| now.mono.ms_since(at));
         let is_stalled = waited_ms >= Some(local.config.disk_stall_ms());
         local.is_changed |= std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled;
-        let current = local.voters();
+        let current = local.expect_configuration();
         let is_returning = current.members.keys().any(|id| current.was_removed(*id));
         local.is_changed |= self.trial_after.is_some() || is_returning;
     }
@@ -96,7 +96,7 @@ impl Leader {
     /// could not elect a leader. A new voter must therefore have logged the current membership, and
     /// S votes only once every voter has logged it too. A sole voter has no voter to inform.
     fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
-        let current = local.voters();
+        let current = local.expect_configuration();
         let is_informed = |server: ServerId| {
             let mut learners = self.learners.values();
             server == local.me()

@@ -21,22 +21,22 @@
 //! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
 //! | [`upgrade`] | raising the feature level, and learners whose release is too old |
 //! | [`heartbeat`] | pings, and when the leader steps down |
-//! | [`handover`] | the transfer of the leadership |
+//! | [`transfer`] | the transfer of the leadership |
 //!
 //! In ZooKeeper: `Leader` and `LearnerHandler`.
 
 mod broadcast;
 mod confirm;
-mod handover;
 mod heartbeat;
 mod learner_progress;
 mod membership;
 mod sync;
+mod transfer;
 mod upgrade;
 
 pub use upgrade::RaiseError;
 
-pub use handover::TransferError;
+pub use transfer::TransferError;
 
 use super::election::is_superseded;
 use super::io::ZabOutput;
@@ -51,9 +51,9 @@ use crate::base::{
     Epoch, Event, Inventory, LinkId, Mono, Now, Owner, Probe, ReplicaId, ServerId, Zxid,
 };
 use crate::committed_log::{SnapshotReader, Update};
-use handover::Handover;
 use learner_progress::{LearnerProgress, SyncStage};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use transfer::LeadershipTransfer;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LeaderPhase {
@@ -116,7 +116,7 @@ pub struct Leader {
     disk_lag: DiskLag,
     /// The time at which a leader that is removing itself stops waiting for its own disk.
     removal_deadline: Option<Mono>,
-    handover: Option<Handover>,
+    transfer: Option<LeadershipTransfer>,
     /// The last [`Update::RejectGrowth`].
     rejects_growth: bool,
 }
@@ -151,7 +151,7 @@ impl Leader {
             is_disk_stalled: false,
             disk_lag: DiskLag::new(&local.config),
             removal_deadline: None,
-            handover: None,
+            transfer: None,
             rejects_growth: false,
         }
     }
@@ -181,14 +181,14 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         self.dismiss_excluded(local, now, out);
-        // Learners are admitted only once `has_met_peers` is durable. Otherwise this server could
+        // Learners are accepted only once `has_met_peers` is durable. Otherwise this server could
         // send its first configuration to a peer, restart, and discard it as unused.
         let learners = local
             .epochs
             .has_met_peers
             .then(|| local.links.take_learners());
         for WaitingLearner { link, server, info } in learners.into_iter().flatten() {
-            let next = self.admit(local, link, server, info, now, out);
+            let next = self.accept_learner(local, link, server, info, now, out);
             if next != Transition::None {
                 return next;
             }
@@ -197,7 +197,7 @@ impl Leader {
         if !self.is_established() {
             self.choose_epoch(local, now, out);
             if !local
-                .voters()
+                .expect_configuration()
                 .is_quorum(|voter| self.may_count_on(local, voter))
             {
                 return if self.phase == LeaderPhase::Synchronisation {
@@ -222,14 +222,14 @@ impl Leader {
         let is_deposed = has_lost_quorum && is_superseded(local, self.epoch);
         if is_deposed
             || local
-                .voters()
+                .expect_configuration()
                 .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
         {
             return local.step_down_with_penalty(Probe::QuorumFollowsAnother, now.mono);
         }
         self.review_disks(local, now, out);
         match self.reconfigure(local, now, out) {
-            Transition::None => self.advance_handover(local, now, out),
+            Transition::None => self.advance_transfer(local, now, out),
             next => next,
         }
     }
@@ -250,7 +250,7 @@ impl Leader {
                 && learner.is_responsive(timeout_ms, now.mono);
             is_responsive.then_some(learner.is_disk_low)
         };
-        let voters = local.voters();
+        let voters = local.expect_configuration();
         // Without a responsive quorum the leader cannot decide, so it keeps its last decision.
         if !voters.is_quorum(|voter| is_low(voter).is_some()) {
             return;
@@ -284,7 +284,7 @@ impl Leader {
                 .is_some_and(|peer| is_coming(peer) && peer.level_max >= local.level())
     }
 
-    /// The progress of a replica. A server has at most one admitted link.
+    /// The progress of a replica. A server has at most one accepted link.
     fn learner(&self, replica: ReplicaId) -> Option<&LearnerProgress> {
         let mut learners = self.learners.values();
         learners.find(|learner| learner.replica == replica)
@@ -297,12 +297,12 @@ impl Leader {
             learners, phase: _, epoch: _, absent: _, promised: _, synced: _, serves: _,
             committed: _, next_counter: _, ping_at: _, round: _, trial_after: _, confirming: _,
             progress_at: _, elected_at: _, overtaken_at: _, is_disk_stalled: _, disk_lag: _,
-            removal_deadline: _, handover: _, rejects_growth: _,
+            removal_deadline: _, transfer: _, rejects_growth: _,
         } = self;
         inventory.add("learners", Owner::Link, learners.keys());
         for (link, learner) in learners {
             let owner = Owner::OutgoingSnapshot(*link);
-            inventory.add_if("learners.transfer", owner, learner.transfer.is_some());
+            inventory.add_if("learners.transfer", owner, learner.snapshot.is_some());
         }
     }
 
@@ -314,7 +314,7 @@ impl Leader {
         &self,
         local: &LocalState,
     ) -> impl Iterator<Item = SyncedLearner> {
-        let configuration = local.voters();
+        let configuration = local.expect_configuration();
         self.learners.values().filter_map(|learner| {
             let server = learner.replica.server;
             Some(SyncedLearner {
@@ -353,9 +353,9 @@ impl Leader {
 
     // --- learners connect and disconnect ------------------------------------------------
 
-    /// Admits a learner, replacing any older link of the same server. A rejected learner gets no
+    /// Accepts a learner, replacing any older link of the same server. A rejected learner gets no
     /// response, so it retries only after `initLimit`.
-    fn admit(
+    fn accept_learner(
         &mut self,
         local: &mut LocalState,
         link: LinkId,
@@ -378,7 +378,7 @@ impl Leader {
             incarnation,
         };
         let status = local.links.peer(server);
-        let level_max = status.expect("only peers are admitted").level_max;
+        let level_max = status.expect("only peers are accepted").level_max;
         self.learners
             .insert(link, LearnerProgress::new(replica, level_max, now.mono));
         self.info_received(local, link, info.accepted, out)
@@ -390,12 +390,12 @@ impl Leader {
             return;
         };
         if let Some(zxid) = learner.resume_point()
-            && learner.transfer.is_none()
+            && learner.snapshot.is_none()
             && learner.dismissal.is_none()
         {
             self.absent.insert(learner.replica.server, zxid);
         }
-        if learner.transfer.is_some() {
+        if learner.snapshot.is_some() {
             out.push(Event::Probe(Probe::SnapshotInterrupted).into());
             out.push(
                 Update::SnapshotCancel {
@@ -463,10 +463,10 @@ impl Leader {
                 self.epoch_acked(local, link, promised, current, out)
             }
             (Message::SnapAck { chunks }, SyncStage::Resetting) => {
-                if let Some(transfer) = &mut learner.transfer {
+                if let Some(transfer) = &mut learner.snapshot {
                     transfer.acked = chunks.min(transfer.sent);
                 }
-                self.transfer(local, link, out);
+                self.request_snapshot_chunks(local, link, out);
                 Transition::None
             }
             (Message::AckNewLeader { epoch }, SyncStage::NewLeaderSent) if epoch == self.epoch => {
@@ -483,7 +483,7 @@ impl Leader {
                 if learner.record_ack(zxid) && self.phase != LeaderPhase::Broadcast {
                     self.progress_at = now.mono;
                 }
-                self.advance(local, now, out);
+                self.try_commit(local, now, out);
                 Transition::None
             }
             (Message::Pong { round, sent }, _) => {

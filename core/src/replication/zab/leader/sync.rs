@@ -44,7 +44,8 @@ impl Leader {
     /// and the learners store it concurrently; each promise counts only once it is durable.
     pub fn choose_epoch(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let is_known = |voter| voter == local.replica() || self.learner(voter).is_some();
-        if self.phase != LeaderPhase::Discovery || !local.voters().is_quorum(is_known) {
+        if self.phase != LeaderPhase::Discovery || !local.expect_configuration().is_quorum(is_known)
+        {
             return;
         }
         // The log counts too, because imported data can have an epoch above any accepted one.
@@ -74,7 +75,7 @@ impl Leader {
         learner.stage = SyncStage::EpochSent;
         let info = LeaderInfo {
             epoch: self.epoch,
-            ensemble: local.voters().ensemble,
+            ensemble: local.expect_configuration().ensemble,
             current: local.epochs.current,
             epoch_ends: local.epoch_ends(),
         };
@@ -93,7 +94,7 @@ impl Leader {
         let last = learner.history.iter().max().copied().unwrap_or_default();
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
-        if is_ahead && !established && local.voters().is_voter(learner.replica) {
+        if is_ahead && !established && local.expect_configuration().is_voter(learner.replica) {
             return Transition::Elect(Probe::LearnerHasLaterLog);
         }
         learner.stage = SyncStage::EpochAcked;
@@ -113,7 +114,7 @@ impl Leader {
         if self.phase != LeaderPhase::ProposingEpoch
             || local.epochs.accepted != self.epoch
             || !local
-                .voters()
+                .expect_configuration()
                 .is_quorum(|voter| self.promised.contains(&voter))
         {
             return;
@@ -131,7 +132,9 @@ impl Leader {
     /// following entries, including later proposals.
     pub fn synchronise(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
-        if self.phase != LeaderPhase::Broadcast && !local.voters().is_voter(learner.replica) {
+        if self.phase != LeaderPhase::Broadcast
+            && !local.expect_configuration().is_voter(learner.replica)
+        {
             // A non-voter waits until the epoch is established. A non-voter receives only committed
             // entries, so if it were synchronised earlier, it would store the epoch without the
             // epoch's whole history.
@@ -158,7 +161,7 @@ impl Leader {
             SyncPlan::Snap => {
                 let zxid = local.log.delivered();
                 let reader = SnapshotReader::Learner(link);
-                learner.transfer = Some(SnapshotTransfer {
+                learner.snapshot = Some(SnapshotTransfer {
                     sent: 0,
                     acked: 0,
                     crc: crc32fast::Hasher::new(),
@@ -169,11 +172,16 @@ impl Leader {
             }
         };
         self.absent.remove(&learner.replica.server);
-        self.transfer(local, link, out);
+        self.request_snapshot_chunks(local, link, out);
     }
 
     /// Requests snapshot chunks until the window of unacknowledged chunks is full.
-    pub fn transfer(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
+    pub fn request_snapshot_chunks(
+        &mut self,
+        local: &LocalState,
+        link: LinkId,
+        out: &mut Vec<ZabOutput>,
+    ) {
         let mut bytes_max = local.config.snapshot_chunk_bytes;
         let chunks = local.config.limits.transfer_chunks;
         if chunks > 1 {
@@ -182,7 +190,7 @@ impl Leader {
         let Some(transfer) = self
             .learners
             .get_mut(&link)
-            .and_then(|learner| learner.transfer.as_mut())
+            .and_then(|learner| learner.snapshot.as_mut())
         else {
             return;
         };
@@ -203,7 +211,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link) else {
             return;
         };
-        let Some(transfer) = &mut learner.transfer else {
+        let Some(transfer) = &mut learner.snapshot else {
             return; // Requested before the last chunk was known.
         };
         transfer.crc.update(&chunk);
@@ -213,7 +221,7 @@ impl Leader {
         });
         if last {
             let crc = transfer.crc.clone().finalize();
-            learner.transfer = None;
+            learner.snapshot = None;
             out.push(ZabOutput::Send {
                 link,
                 message: Message::SnapEnd { crc },
@@ -233,7 +241,7 @@ impl Leader {
             self.send_up_to_date(local, link, now, out);
         }
         self.establish(local, out);
-        self.advance(local, now, out);
+        self.try_commit(local, now, out);
         Transition::None
     }
 
@@ -248,7 +256,7 @@ impl Leader {
         }
         if !ready
             || !local
-                .voters()
+                .expect_configuration()
                 .is_quorum(|voter| self.synced.contains(&voter))
         {
             return;

@@ -81,7 +81,7 @@ impl Leader {
     pub fn raise(local: &LocalState, level: FeatureLevel, out: &mut Vec<ZabOutput>) {
         let draft = Configuration {
             level,
-            ..local.voters().clone()
+            ..local.expect_configuration().clone()
         };
         out.push(Event::Probe(Probe::FeatureLevelProposed).into());
         out.push(Update::Configure(Box::new(draft)).into());

@@ -222,7 +222,7 @@ impl LocalState {
     }
 
     /// The configuration of a leader, which always has one.
-    pub(super) fn voters(&self) -> &Configuration {
+    pub(super) fn expect_configuration(&self) -> &Configuration {
         self.configuration().expect("a leader has a configuration")
     }
 

@@ -41,7 +41,7 @@ pub enum TransferError {
 
 /// A transfer in progress.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Handover {
+pub(super) struct LeadershipTransfer {
     successor: ReplicaId,
     began_at: Mono,
     /// The ping round that the leader started immediately after it sent [`Message::Successor`].
@@ -52,7 +52,7 @@ pub(super) struct Handover {
 impl Leader {
     /// The server to which a transfer is in progress.
     pub fn successor(&self) -> Option<ServerId> {
-        self.handover.map(|handover| handover.successor.server)
+        self.transfer.map(|transfer| transfer.successor.server)
     }
 
     /// Checks that server `to` can become the leader, and returns its replica id. `to` may be the
@@ -63,7 +63,7 @@ impl Leader {
         to: ServerId,
         now: Now,
     ) -> Result<ReplicaId, TransferError> {
-        let voters = local.voters();
+        let voters = local.expect_configuration();
         if voters
             .member(to)
             .ok_or(TransferError::Unknown(to))?
@@ -71,7 +71,7 @@ impl Leader {
         {
             return Err(TransferError::Observer(to));
         }
-        if self.handover.is_some() || voters.is_joint() {
+        if self.transfer.is_some() || voters.is_joint() {
             return Err(TransferError::Busy);
         }
         if to == local.me() {
@@ -92,7 +92,7 @@ impl Leader {
     }
 
     /// Begins a transfer, unless [`Leader::check_transfer`] rejects it.
-    pub fn begin_handover(
+    pub fn begin_transfer(
         &mut self,
         local: &LocalState,
         to: ServerId,
@@ -102,7 +102,7 @@ impl Leader {
         if let Ok(successor) = self.check_transfer(local, to, now)
             && to != local.me()
         {
-            self.handover = Some(Handover {
+            self.transfer = Some(LeadershipTransfer {
                 successor,
                 began_at: now.mono,
                 announced_in: None,
@@ -113,29 +113,29 @@ impl Leader {
     }
 
     /// Performs the next step of a transfer. Called after every input.
-    pub fn advance_handover(
+    pub fn advance_transfer(
         &mut self,
         local: &mut LocalState,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        let Some(handover) = self.handover else {
+        let Some(transfer) = self.transfer else {
             return Transition::None;
         };
         let timeout_ms = local.config.leader_timeout_ms();
-        let elapsed_ms = now.mono.ms_since(handover.began_at);
-        let successor = self.learner(handover.successor);
+        let elapsed_ms = now.mono.ms_since(transfer.began_at);
+        let successor = self.learner(transfer.successor);
         let last = local.log.last();
-        let voters = local.voters();
+        let voters = local.expect_configuration();
         let Some(successor) =
             successor.filter(|it| elapsed_ms < timeout_ms && voters.is_settled_voter(it.replica))
         else {
-            self.handover = None;
+            self.transfer = None;
             out.extend(Event::warning(Probe::TransferAbandoned).map(Into::into));
             out.push(Update::Pause(false).into());
             return Transition::None;
         };
-        let round = handover.announced_in.unwrap_or(0);
+        let round = transfer.announced_in.unwrap_or(0);
         let is_ready = |learner: &LearnerProgress| learner.acked >= last && learner.pong >= round;
         // A learner that lags might need a snapshot from the successor, which would disconnect its
         // clients. The leader waits for such learners too, but only for half of the leader timeout.
@@ -150,17 +150,17 @@ impl Leader {
         {
             return Transition::None;
         }
-        if handover.announced_in.is_some() {
-            local.prefer(handover.successor, now.mono);
+        if transfer.announced_in.is_some() {
+            local.prefer(transfer.successor, now.mono);
             return Transition::Elect(Probe::Transferred);
         }
         for link in self.links_at(SyncStage::UpToDate) {
-            local.send(link, Message::Successor(handover.successor), out);
+            local.send(link, Message::Successor(transfer.successor), out);
         }
         self.ping(local, now, out);
-        self.handover = Some(Handover {
+        self.transfer = Some(LeadershipTransfer {
             announced_in: Some(self.round),
-            ..handover
+            ..transfer
         });
         Transition::None
     }
