@@ -15,6 +15,8 @@
 mod boot;
 mod config;
 mod election;
+mod epochs;
+mod history;
 mod io;
 mod leader;
 mod learner;

@@ -17,7 +17,7 @@ impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
     pub fn propose(&mut self, local: &mut LocalState, entry: Entry, out: &mut Vec<ZabOutput>) {
         assert!(self.is_established(), "a proposal in {:?}", self.phase);
-        assert_eq!(local.epochs.current, self.epoch, "the epoch is not current");
+        local.epochs.assert_current(self.epoch);
         let zxid = entry.zxid;
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "the proposal has an unexpected zxid");
@@ -38,7 +38,7 @@ impl Leader {
         let lacks_some = learner.sent < self.last_for(local, learner);
         let has_capacity = learner.has_capacity(local.config.limits.window_bytes);
         has_capacity && (lacks_some || learner.stage == SyncStage::Syncing)
-            || learner.stage >= SyncStage::Resetting && learner.sent < local.log.floor()
+            || learner.stage >= SyncStage::Resetting && learner.sent < local.history.log().floor()
     }
 
     /// The last entry that a learner may have now. An observer gets only what is committed.
@@ -46,7 +46,7 @@ impl Leader {
         if let Some(dismissal) = learner.dismissal {
             dismissal.last
         } else if local.expect_configuration().is_voter(learner.replica) {
-            local.log.last()
+            local.history.last()
         } else {
             self.committed
         }
@@ -62,14 +62,14 @@ impl Leader {
         for link in due.map(|(link, _)| *link).collect::<Vec<_>>() {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
-            if learner.sent < local.log.floor() {
+            if learner.sent < local.history.log().floor() {
                 let peer = Offender::Peer(learner.replica.server);
                 out.push(Event::Probe(Probe::LearnerFellBehind).into());
                 out.push(Event::Notice(Notice::LimitExceeded(Limit::LearnerBacklog, peer)).into());
                 self.drop_learner(local, link, now, out);
                 continue;
             }
-            let after = local.log.after(learner.sent);
+            let after = local.history.log().after(learner.sent);
             let mut next = after.take_while(|entry| entry.zxid <= last).peekable();
             while next.peek().is_some() && learner.has_capacity(window_bytes) {
                 let mut entries = Vec::new();
@@ -104,7 +104,7 @@ impl Leader {
         let committed = self.wait_for_own_disk(local, committed, now);
         if committed > self.committed {
             assert!(
-                committed <= local.log.last(),
+                committed <= local.history.last(),
                 "{committed} was never proposed"
             );
             self.committed = committed;
@@ -128,7 +128,7 @@ impl Leader {
     /// True if the other voters form a responsive quorum that is ahead of this server's disk.
     pub fn is_quorum_ahead(&self, local: &LocalState) -> bool {
         local.expect_configuration().is_quorum(|voter| {
-            self.held_by(local, voter) > local.durable
+            self.held_by(local, voter) > local.history.durable()
                 && self.learner(voter).is_some_and(|it| !it.is_stalled)
         })
     }
@@ -138,7 +138,7 @@ impl Leader {
     /// followers could otherwise apply the removal and leave before the leader has replied to its
     /// clients. The wait delays all writes, so it is limited to one leader timeout in total.
     fn wait_for_own_disk(&mut self, local: &LocalState, reached: Zxid, now: Now) -> Zxid {
-        if reached <= local.durable
+        if reached <= local.history.durable()
             || local.disk_full
             || local.expect_configuration().member(local.me()).is_some()
         {
@@ -146,7 +146,7 @@ impl Leader {
         }
         let deadline = now.mono.plus_ms(local.config.leader_timeout_ms());
         if now.mono < *self.removal_deadline.get_or_insert(deadline) {
-            local.durable
+            local.history.durable()
         } else {
             reached
         }
@@ -172,7 +172,7 @@ impl Leader {
         let resume_points = connected.chain(self.absent.values().copied());
         // A member that is behind the history needs a snapshot anyway, so it retains nothing.
         let acked = resume_points
-            .filter(|zxid| *zxid >= local.log.floor())
+            .filter(|zxid| *zxid >= local.history.log().floor())
             .min();
         Needed {
             unsent_after: sent.unwrap_or(self.committed),
@@ -183,7 +183,7 @@ impl Leader {
     /// The last zxid that a replica holds durably in this epoch.
     fn held_by(&self, local: &LocalState, replica: ReplicaId) -> Zxid {
         if replica == local.replica() {
-            return local.durable;
+            return local.history.durable();
         }
         let learner = self.learner(replica);
         let learner = learner.filter(|learner| learner.stage >= SyncStage::NewLeaderAcked);
@@ -198,11 +198,11 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         self.progress_at = now.mono;
-        self.disk_lag.record_durable(local.durable);
+        self.disk_lag.record_durable(local.history.durable());
         if self.phase == LeaderPhase::Broadcast {
             out.push(
                 Event::Acked {
-                    zxid: local.durable,
+                    zxid: local.history.durable(),
                 }
                 .into(),
             );
@@ -220,7 +220,7 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         match self.phase {
-            LeaderPhase::ProposingEpoch if local.epochs.accepted == self.epoch => {
+            LeaderPhase::ProposingEpoch if local.epochs.accepted() == self.epoch => {
                 self.promised.insert(local.replica());
                 self.begin_sync(local, out);
             }

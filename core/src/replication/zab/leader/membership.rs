@@ -48,7 +48,7 @@ impl Leader {
         for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
             healthy.remove(&server);
         }
-        if let Some(current) = local.delivered_configuration() {
+        if let Some(current) = local.history.settled_configuration() {
             if !current.is_voter(local.replica()) {
                 return Transition::Elect(Probe::LeaderIsNoVoter);
             }
@@ -126,7 +126,7 @@ impl Leader {
         let mut due = Vec::new();
         for (link, learner) in &mut self.learners {
             if local.links.excluded.contains(&learner.replica.server) {
-                let committed = local.committed_configuration();
+                let committed = local.history.committed_configuration();
                 learner.dismissal.get_or_insert(Dismissal {
                     last: committed.map_or(Zxid::ZERO, |committed| committed.zxid),
                     deadline: local.after_ticks(now.mono, local.config.sync_limit),
@@ -167,7 +167,8 @@ impl Leader {
                 .learner(voter)
                 .filter(|learner| learner.is_responsive(local.config.leader_timeout_ms(), now.mono))
                 .map(|learner| learner.acked);
-            voter == local.replica() && local.durable >= current.zxid || acked >= Some(current.zxid)
+            voter == local.replica() && local.history.durable() >= current.zxid
+                || acked >= Some(current.zxid)
         };
         next.filter(|next| !next.is_joint() || next.is_quorum(has_acked))
     }

@@ -135,11 +135,13 @@ impl Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
             learners: BTreeMap::new(),
-            absent: others.map(|server| (*server, local.log.floor())).collect(),
+            absent: others
+                .map(|server| (*server, local.history.log().floor()))
+                .collect(),
             promised: BTreeSet::new(),
             synced: BTreeSet::new(),
             serves: false,
-            committed: local.log.delivered(),
+            committed: local.history.delivered(),
             next_counter: 1,
             ping_at: now.mono.plus_ms(local.config.ping_ms()),
             round: 0,
@@ -185,6 +187,7 @@ impl Leader {
         // send its first configuration to a peer, restart, and discard it as unused.
         let learners = local
             .epochs
+            .durable()
             .has_met_peers
             .then(|| local.links.take_learners());
         for WaitingLearner { link, server, info } in learners.into_iter().flatten() {

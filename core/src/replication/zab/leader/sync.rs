@@ -25,7 +25,7 @@ impl Leader {
         accepted: Epoch,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        local.highest_reported = local.highest_reported.max(accepted);
+        local.epochs.record_reported(accepted);
         match self.phase {
             LeaderPhase::Discovery => Transition::None,
             _ if accepted > self.epoch => {
@@ -50,9 +50,9 @@ impl Leader {
         }
         // The log counts too, because imported data can have an epoch above any accepted one.
         let highest = local
-            .highest_reported
-            .max(local.epochs.accepted)
-            .max(local.log.last().epoch());
+            .epochs
+            .highest_known()
+            .max(local.history.last().epoch());
         if highest.0 >= EPOCH_MAX {
             let reason = "the epochs are exhausted: export the data, and import it on every server";
             out.push(ZabOutput::Halt {
@@ -64,7 +64,7 @@ impl Leader {
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
         self.progress_at = now.mono;
-        local.save(|record| record.accepted = epoch, out);
+        local.epochs.promise(epoch, out);
         for link in self.links_at(SyncStage::InfoReceived) {
             self.send_leader_info(local, link, out);
         }
@@ -76,8 +76,8 @@ impl Leader {
         let info = LeaderInfo {
             epoch: self.epoch,
             ensemble: local.expect_configuration().ensemble,
-            current: local.epochs.current,
-            epoch_ends: local.epoch_ends(),
+            current: local.epochs.current(),
+            epoch_ends: local.history.epoch_ends(),
         };
         local.send(link, Message::LeaderInfo(info), out);
     }
@@ -112,7 +112,7 @@ impl Leader {
 
     pub fn begin_sync(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         if self.phase != LeaderPhase::ProposingEpoch
-            || local.epochs.accepted != self.epoch
+            || local.epochs.accepted() != self.epoch
             || !local
                 .expect_configuration()
                 .is_quorum(|voter| self.promised.contains(&voter))
@@ -121,8 +121,10 @@ impl Leader {
         }
         self.phase = LeaderPhase::Synchronisation;
         self.overtaken_at = None;
-        let epoch = self.epoch;
-        local.save(|record| record.current = epoch, out);
+        let inherited = local.history.last();
+        local
+            .epochs
+            .make_current(self.epoch, inherited, &local.history, out);
         for link in self.links_at(SyncStage::EpochAcked) {
             self.synchronise(local, link, out);
         }
@@ -140,12 +142,9 @@ impl Leader {
             // epoch's whole history.
             return;
         }
-        assert_eq!(
-            local.epochs.accepted, self.epoch,
-            "the epoch is not durable"
-        );
+        local.epochs.assert_accepted(self.epoch);
         assert_eq!(learner.stage, SyncStage::EpochAcked);
-        let plan = syncplan::plan(&learner.history, &local.log.history());
+        let plan = syncplan::plan(&learner.history, &local.history.log().history());
         learner.stage = SyncStage::Resetting;
         learner.sent = match plan {
             SyncPlan::Diff { from } => {
@@ -159,7 +158,7 @@ impl Leader {
                 after
             }
             SyncPlan::Snap => {
-                let zxid = local.log.delivered();
+                let zxid = local.history.delivered();
                 let reader = SnapshotReader::Learner(link);
                 learner.snapshot = Some(SnapshotTransfer {
                     sent: 0,
@@ -185,7 +184,7 @@ impl Leader {
         let mut bytes_max = local.config.snapshot_chunk_bytes;
         let chunks = local.config.limits.transfer_chunks;
         if chunks > 1 {
-            bytes_max = bytes_max.min(local.log.state_bytes() / chunks + 1);
+            bytes_max = bytes_max.min(local.history.log().state_bytes() / chunks + 1);
         }
         let Some(transfer) = self
             .learners
@@ -249,8 +248,8 @@ impl Leader {
     /// that includes this server.
     pub fn establish(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let ready = self.phase == LeaderPhase::Synchronisation
-            && local.epochs.current == self.epoch
-            && local.is_log_durable();
+            && local.epochs.current() == self.epoch
+            && local.history.is_durable();
         if ready {
             self.synced.insert(local.replica());
         }
@@ -262,7 +261,7 @@ impl Leader {
             return;
         }
         self.phase = LeaderPhase::Broadcast;
-        let history_last = local.log.last();
+        let history_last = local.history.last();
         out.push(Event::Acked { zxid: history_last }.into());
         out.push(
             Event::Established {

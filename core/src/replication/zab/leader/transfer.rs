@@ -125,7 +125,7 @@ impl Leader {
         let timeout_ms = local.config.leader_timeout_ms();
         let elapsed_ms = now.mono.ms_since(transfer.began_at);
         let successor = self.learner(transfer.successor);
-        let last = local.log.last();
+        let last = local.history.last();
         let voters = local.expect_configuration();
         let Some(successor) =
             successor.filter(|it| elapsed_ms < timeout_ms && voters.is_settled_voter(it.replica))
@@ -142,8 +142,8 @@ impl Leader {
         let mut serving =
             (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate && !it.is_stalled);
         if !is_ready(successor)
-            || local.log.delivered() < last
-            || !local.is_log_durable()
+            || local.history.delivered() < last
+            || !local.history.is_durable()
             || voters.is_joint()
             || self.last_confirmed_ping(local, now).0 < round
             || elapsed_ms < timeout_ms / 2 && !serving.all(is_ready)

@@ -1,7 +1,7 @@
 //! Decides which removed servers this server *excludes*.
 //!
 //! An excluded server is not a peer: its votes, its claims to lead and the addresses that it relays
-//! are ignored, and a leader does not admit it. It still receives statuses, from which it learns
+//! are ignored, and a leader does not accept its link. It still receives statuses, from which it learns
 //! that it was removed. To the rest of the protocol, an exclusion looks like a partition.
 //!
 //! Invariant: a server is excluded only after its removal is committed, so no quorum needs it.

@@ -60,7 +60,7 @@ struct Link {
     status: Option<Arc<Status>>,
     /// The other end considers this process a duplicate.
     rejects: bool,
-    /// The first message of a learner that no leader has admitted yet.
+    /// The first message of a learner that no leader has accepted yet.
     waiting: Option<LearnerInfo>,
 }
 

@@ -7,6 +7,8 @@
 use super::boot::{Boot, RETIRED};
 use super::config::ZabConfig;
 use super::election::Penalty;
+use super::epochs::Epochs;
+use super::history::{ConfigurationChange, History};
 use super::io::ZabOutput;
 use super::links::Links;
 use super::links::exclusion::Removals;
@@ -14,7 +16,7 @@ use super::liveness::failure_detector::FailureDetector;
 use super::membership::reconfiguration::waits_for_listed_voters;
 use super::messages::message::Message;
 use super::messages::status::{Origin, PeerState, Position, Status};
-use super::recent_log::{HistoryLimits, Needed, RecentLog};
+use super::recent_log::{HistoryLimits, Needed};
 use crate::base::event::Notice;
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
@@ -23,9 +25,8 @@ use crate::base::{
 };
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
-use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use crate::replication::log::{EpochRecord, LogCommand};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The change of role that an input has caused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,24 +45,14 @@ pub struct LocalState {
     /// See [`bootstrap::remember_members`](super::bootstrap::remember_members).
     pub(super) known_members: BTreeSet<ServerId>,
     pub(super) links: Links,
-    pub(super) log: RecentLog,
-    /// The lineage of the delivered entries: their last configuration, and the last zxid of each
-    /// earlier epoch.
-    delivered: Lineage,
-    /// The configurations in the log that are not delivered yet, oldest first.
-    undelivered: VecDeque<Arc<Configuration>>,
-    /// The commit index that recovery found.
-    recovered_commit: Zxid,
-    /// The last durable zxid.
-    pub(super) durable: Zxid,
+    pub(super) epochs: Epochs,
+    pub(super) history: History,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
     /// True if entries may be delivered before they are durable on this server.
     pub(super) disk_keeps_up: bool,
     /// True from when this server stops leading because of its slow disk until its log is durable.
     pub(super) is_disk_overdue: bool,
-    /// True if the files are corrupt or unreadable; see [`repair`](super::repair).
-    pub(super) is_unrepaired: bool,
     /// True while the free disk space is below the reserve.
     pub(super) is_disk_low: bool,
     /// The voter to which the leader has transferred the leadership, and until when elections
@@ -72,14 +63,6 @@ pub struct LocalState {
     /// The end of the backoff after a disk problem. Until then this server takes part in no
     /// election.
     pub(super) backoff_until: Option<Mono>,
-    /// The record on disk; the default before the first one.
-    pub(super) epochs: EpochRecord,
-    /// The record being written. The next one waits in `next_record`, as does that of an unrepaired
-    /// server.
-    saving: Option<EpochRecord>,
-    next_record: Option<EpochRecord>,
-    /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
-    pub(super) highest_reported: Epoch,
     /// The peers that this server does not follow. With `None`, the peer is an abandoned leader
     /// whose last status may be stale, and its next status clears the entry. With a time, the peer
     /// gets no vote either, and its first status after that time clears the entry.
@@ -121,29 +104,21 @@ impl LocalState {
             bytes_for_learners: config.limits.sync_backlog_bytes,
             borrowed_bytes: config.limits.borrowed_backlog_bytes(),
         };
-        let log = RecentLog::new(boot.snapshot, boot.tail, limits);
+        let replica = boot.replica;
         let mut local = LocalState {
-            replica: boot.replica,
+            replica,
             started_at: now.mono,
             known_members: BTreeSet::new(),
             links: Links::new(&config),
-            delivered: boot.lineage,
-            undelivered: boot.configurations.into(),
-            recovered_commit: boot.committed,
-            durable: log.last(),
+            epochs: Epochs::new(&boot),
+            history: History::new(boot, limits),
             disk_full: false,
             disk_keeps_up: false,
             is_disk_overdue: false,
-            is_unrepaired: boot.is_unrepaired,
             is_disk_low: false,
             successor: None,
             disk_waiting_since: None,
             backoff_until: None,
-            log,
-            epochs: boot.epochs,
-            saving: None,
-            next_record: None,
-            highest_reported: Epoch::ZERO,
             suspects: BTreeMap::new(),
             penalty: Penalty::default(),
             detector: FailureDetector::new(&config),
@@ -156,10 +131,10 @@ impl LocalState {
             is_changed: true,
             config,
         };
-        local.save(
+        local.epochs.update(
             |record| {
-                record.server = Some(boot.replica.server);
-                record.incarnation = Some(boot.replica.incarnation);
+                record.server = Some(replica.server);
+                record.incarnation = Some(replica.incarnation);
             },
             out,
         );
@@ -180,39 +155,12 @@ impl LocalState {
     /// `None` while this server is empty.
     pub(super) fn ensemble(&self) -> Option<EnsembleId> {
         let in_log = self.configuration().map(|last| last.ensemble);
-        in_log.or(self.epochs.ensemble)
-    }
-
-    /// The undelivered configurations, newest first, followed by the last delivered configuration.
-    fn configurations(&self) -> impl Iterator<Item = &Arc<Configuration>> {
-        let delivered = &self.delivered.configuration;
-        self.undelivered.iter().rev().chain(delivered)
+        in_log.or(self.epochs.durable().ensemble)
     }
 
     /// The last configuration in the log, committed or not.
     pub(super) fn configuration(&self) -> Option<&Configuration> {
-        self.configurations().next().map(Arc::as_ref)
-    }
-
-    /// The last configuration in the log, if it is delivered.
-    pub(super) fn delivered_configuration(&self) -> Option<&Configuration> {
-        self.configuration().filter(|_| self.undelivered.is_empty())
-    }
-
-    /// The last configuration that is known to be committed.
-    pub(super) fn committed_configuration(&self) -> Option<&Configuration> {
-        let mut all = self.configurations().map(Arc::as_ref);
-        all.find(|configuration| configuration.zxid <= self.committed())
-    }
-
-    /// The configurations that may be in force: the last one that is known to be committed, if any,
-    /// and all later ones.
-    pub(super) fn possible_configurations(&self) -> impl Iterator<Item = &Configuration> {
-        let oldest = self
-            .committed_configuration()
-            .map_or(Zxid::ZERO, |it| it.zxid);
-        let all = self.configurations().map(Arc::as_ref);
-        all.take_while(move |configuration| configuration.zxid >= oldest)
+        self.history.configuration()
     }
 
     /// The feature level of the last configuration in the log, committed or not. A server can
@@ -228,8 +176,9 @@ impl LocalState {
 
     /// True if this replica is a quorum by itself in the delivered configuration and in all later ones.
     pub(super) fn is_sole_voter(&self) -> bool {
-        self.delivered.configuration.is_some()
+        self.history.last_delivered_configuration().is_some()
             && self
+                .history
                 .configurations()
                 .all(|it| it.is_sole_voter(self.replica))
     }
@@ -237,8 +186,8 @@ impl LocalState {
     /// True if `other` is a voter, and forms a quorum with this replica in the delivered configuration
     /// and in all later ones.
     pub(super) fn forms_quorum_with(&self, other: ReplicaId) -> bool {
-        self.delivered.configuration.is_some()
-            && self.configurations().all(|configuration| {
+        self.history.last_delivered_configuration().is_some()
+            && self.history.configurations().all(|configuration| {
                 configuration.is_voter(other)
                     && configuration.is_quorum_of_two([self.replica, other])
             })
@@ -252,7 +201,7 @@ impl LocalState {
     /// True if this replica is a voter in the last delivered configuration. In a joint
     /// configuration, it must be among both the outgoing and the incoming voters.
     pub(super) fn is_settled_voter(&self) -> bool {
-        let delivered = self.delivered.configuration.as_ref();
+        let delivered = self.history.last_delivered_configuration();
         delivered.is_some_and(|delivered| delivered.is_settled_voter(self.replica))
     }
 
@@ -261,12 +210,12 @@ impl LocalState {
     /// logged the removal, in which case no other server can win an election (Raft thesis, section
     /// 4.2.2).
     pub(super) fn may_lead(&self) -> bool {
-        let mut configurations = self.configurations();
+        let mut configurations = self.history.configurations();
         configurations.next().is_some_and(|last| {
             let was_voter = configurations
                 .next()
                 .is_some_and(|c| c.is_voter(self.replica));
-            last.is_voter(self.replica) || was_voter && last.zxid > self.committed()
+            last.is_voter(self.replica) || was_voter && last.zxid > self.history.committed()
         })
     }
 
@@ -274,19 +223,19 @@ impl LocalState {
     /// server that lists itself counts as a request to add it again.
     pub(super) fn is_removed(&self) -> bool {
         let was_member = self.has_served_as_member
-            || self.config.file.reconfig_enabled && self.epochs.was_member;
-        let last = self.delivered.configuration.as_ref();
+            || self.config.file.reconfig_enabled && self.epochs.durable().was_member;
+        let last = self.history.last_delivered_configuration();
         was_member && last.is_some_and(|last| last.member(self.me()).is_none())
     }
 
     pub(super) fn is_claimed(&self) -> bool {
-        (self.has_claimant || self.newest_record().is_claimed) && !self.config.file.is_standalone()
+        (self.has_claimant || self.epochs.newest().is_claimed) && !self.config.file.is_standalone()
     }
 
     /// True if this server must neither vote nor serve. Either `gamekeeper recover` has replaced
     /// its ensemble, or it is a sole voter that another ensemble lists as a member.
     pub(super) fn is_displaced(&self) -> bool {
-        self.is_claimed() || self.newest_record().is_retired
+        self.is_claimed() || self.epochs.newest().is_retired
     }
 
     /// Updates the epoch record from the peers' statuses. This server is retired if another
@@ -337,12 +286,12 @@ impl LocalState {
             record.is_retired |= is_retired;
             record.is_claimed |= is_claimed;
         };
-        self.save(update, out);
+        self.epochs.update(update, out);
     }
 
     fn configuration_changed(&mut self, out: &mut Vec<ZabOutput>) {
         self.configure_links(out);
-        let last = self.configurations().next().cloned();
+        let last = self.history.configurations().next().cloned();
         out.extend(last.map(|last| Event::Configuration(last).into()));
     }
 
@@ -371,7 +320,7 @@ impl LocalState {
         let last = self.configuration();
         let members = last.into_iter().flat_map(Configuration::sides).flatten();
         let members: BTreeSet<ServerId> = members.map(|(id, _)| *id).collect();
-        let removed = self.committed_configuration().into_iter();
+        let removed = self.history.committed_configuration().into_iter();
         let removed = removed.flat_map(|committed| &committed.removed);
         let removed = removed.filter(|former| !members.contains(&former.server));
         // A removed server misses the return of other servers, so it excludes none.
@@ -411,22 +360,22 @@ impl LocalState {
     /// wait for them. Called only while this server serves.
     pub(super) fn record_file(&mut self, out: &mut Vec<ZabOutput>) {
         let file = &self.config.file;
-        let mut known = self.newest_record().files;
-        let Some(last) = self.delivered_configuration() else {
+        let mut known = self.epochs.newest().files;
+        let Some(last) = self.history.settled_configuration() else {
             return;
         };
-        if file.trusts(last) || known != self.epochs.files {
+        if file.trusts(last) || known != self.epochs.durable().files {
             known.is_disputed = known.is_disputed && !file.conflicts(last).is_empty();
         } else if self.has_own_addresses(last) && !waits_for_listed_voters(self, last) {
             file.record(&mut known, last);
         }
-        self.save(|record| record.files = known, out);
+        self.epochs.update(|record| record.files = known, out);
     }
 
     /// Moves the listeners and rewrites `zoo.cfg` to match the committed configuration. Called only
     /// while this server serves, so that the configuration is known to be current.
     pub(super) fn follow_configuration(&mut self, out: &mut Vec<ZabOutput>) {
-        let Some(last) = self.delivered_configuration() else {
+        let Some(last) = self.history.settled_configuration() else {
             return;
         };
         if last.is_joint() || last.member(self.me()).is_none() {
@@ -435,7 +384,7 @@ impl LocalState {
         let file = &self.config.file;
         let lines = file.view(last);
         let version = last.version;
-        let mut known = self.newest_record().files;
+        let mut known = self.epochs.newest().files;
         if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
             let own = lines.0.get(&self.me());
             if own != self.wanted_lines.0.get(&self.me()) {
@@ -446,13 +395,13 @@ impl LocalState {
             self.wanted_lines = lines;
             self.is_rewrite_pending = true;
         }
-        if self.is_rewrite_pending && !known.is_disputed && known == self.epochs.files {
+        if self.is_rewrite_pending && !known.is_disputed && known == self.epochs.durable().files {
             self.is_rewrite_pending = false;
             let members = self.wanted_lines.clone();
             out.push(Event::RewriteFile { members, version }.into());
         }
         self.has_served_as_member = true;
-        self.save(
+        self.epochs.update(
             |record| {
                 record.was_member = true;
                 record.files = known;
@@ -477,11 +426,11 @@ impl LocalState {
         // An entry in `suspects` must outlive the links, until the peer's next status.
         #[rustfmt::skip]
         let LocalState {
-            links, contradicting, config: _, replica: _, started_at: _, known_members: _, log: _,
-            delivered: _, undelivered: _, recovered_commit: _, durable: _, disk_full: _,
-            disk_keeps_up: _, is_disk_overdue: _, is_unrepaired: _, is_disk_low: _, successor: _,
-            disk_waiting_since: _, backoff_until: _, epochs: _, saving: _, next_record: _,
-            highest_reported: _, suspects: _, penalty: _, has_claimant: _, has_served_as_member: _,
+            links, contradicting, config: _, replica: _, started_at: _, known_members: _, history: _,
+            disk_full: _,
+            disk_keeps_up: _, is_disk_overdue: _, is_disk_low: _, successor: _,
+            disk_waiting_since: _, backoff_until: _, epochs: _,
+            suspects: _, penalty: _, has_claimant: _, has_served_as_member: _,
             wanted_lines: _, is_rewrite_pending: _, relayed_addresses: _, is_changed: _,
             detector: _,
         } = self;
@@ -563,9 +512,9 @@ impl LocalState {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> bool {
-        let known = self.epochs.accepted.max(self.log.last().epoch());
+        let known = self.epochs.accepted().max(self.history.last().epoch());
         let likely = known.max(Epoch::of_import(now.wall_ms));
-        let limit = match self.epochs.accepted {
+        let limit = match self.epochs.accepted() {
             Epoch::ZERO => EPOCH_MAX,
             _ => EPOCH_MAX.min(likely.0.saturating_add(EPOCHS_AHEAD_MAX)),
         };
@@ -592,8 +541,8 @@ impl LocalState {
 
     pub(super) fn position(&self) -> Position {
         Position {
-            current: self.epochs.current,
-            last: self.log.last(),
+            current: self.epochs.current(),
+            last: self.history.last(),
         }
     }
 
@@ -602,36 +551,16 @@ impl LocalState {
     pub(super) fn origin(&self) -> Option<Origin> {
         let origin = self.config.origin.as_ref();
         let mut origin = origin.filter(|_| self.ensemble().is_none())?.clone();
-        if self.log.last() == Zxid::ZERO {
+        if self.history.last() == Zxid::ZERO {
             origin.position = Position::default();
         }
         Some(origin)
     }
 
-    /// The last zxid in the log that is known to be committed.
-    pub(super) fn committed(&self) -> Zxid {
-        self.log.delivered().max(self.recovered_commit)
-    }
-
-    /// The last zxid of each recent epoch in the log, ascending.
-    pub(super) fn epoch_ends(&self) -> Vec<Zxid> {
-        let mut lineage = self.delivered.clone();
-        for pair in self.log.history_from(self.log.delivered()).windows(2) {
-            lineage.advance(pair[0], pair[1]);
-        }
-        lineage.epoch_ends.push(self.log.last());
-        lineage.epoch_ends
-    }
-
-    /// True when everything appended is durable.
-    pub(super) fn is_log_durable(&self) -> bool {
-        self.durable == self.log.last()
-    }
-
     /// True if this server may vote, lead or follow: it has no write in flight, is neither retired
     /// nor claimed, needs no repair, and is not backing off.
     pub(super) fn is_available(&self) -> bool {
-        !self.is_unrepaired
+        !self.epochs.is_unrepaired()
             && !self.is_writing()
             && !self.is_displaced()
             && self.backoff_until.is_none()
@@ -658,7 +587,7 @@ impl LocalState {
 
     /// True while an entry or the epoch record is not durable.
     pub(super) fn is_writing(&self) -> bool {
-        !self.is_log_durable() || self.saving.is_some()
+        !self.history.is_durable() || self.epochs.is_writing()
     }
 
     /// False for a configuration that does not parse, or whose level this release does not support.
@@ -667,79 +596,48 @@ impl LocalState {
         parsed.is_ok_and(|found| found.is_none_or(|found| found.level <= self.config.level_max))
     }
 
-    /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the server
-    /// instead.
+    /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the
+    /// server instead.
     pub(super) fn append(&mut self, entry: Entry, out: &mut Vec<ZabOutput>) {
-        assert!(!self.is_unrepaired, "an append to an unrepaired log");
-        match entry.configuration() {
-            Ok(None) => {}
-            Ok(Some(configuration)) => {
-                self.undelivered.push_back(configuration);
-                self.configuration_changed(out);
-            }
+        assert!(
+            !self.epochs.is_unrepaired(),
+            "an append to an unrepaired log"
+        );
+        match self.history.append(&entry) {
+            Ok(ConfigurationChange::None) => {}
+            Ok(ConfigurationChange::Changed) => self.configuration_changed(out),
             Err(error) => {
                 let reason = format!("the configuration at zxid {}: {error}", entry.zxid);
                 return out.push(ZabOutput::Halt { reason });
             }
         }
-        self.log.push(entry.clone());
         out.push(LogCommand::Append(entry).into());
     }
 
     /// Removes everything after `after` from the log in memory.
     pub(super) fn truncate(&mut self, after: Zxid, out: &mut Vec<ZabOutput>) {
-        assert!(after >= self.committed(), "a committed entry is truncated");
-        self.log.truncate(after);
-        self.durable = self.durable.min(after);
-        if self
-            .undelivered
-            .back()
-            .is_some_and(|last| last.zxid > after)
-        {
-            self.undelivered
-                .retain(|configuration| configuration.zxid <= after);
+        if self.history.truncate(after) == ConfigurationChange::Changed {
             self.configuration_changed(out);
         }
     }
 
     /// Replaces the log and the configuration with the leader's snapshot.
     pub(super) fn reset(&mut self, zxid: Zxid, lineage: Lineage, out: &mut Vec<ZabOutput>) {
-        self.log.reset(zxid);
-        self.durable = zxid;
-        self.recovered_commit = zxid;
-        self.delivered = lineage;
-        self.undelivered.clear();
+        self.history.reset(zxid, lineage);
         self.configuration_changed(out);
         self.save_membership(out);
     }
 
-    /// The last entry that may be delivered. A committed entry is durable on a quorum, so it need
-    /// not wait for this server's disk, as in ZooKeeper. A configuration does wait, because its
-    /// delivery changes the epoch record and `zoo.cfg`, which must never be ahead of the log.
+    /// See [`History::deliverable`].
     pub(super) fn deliverable(&self, committed: Zxid) -> Zxid {
-        if self.disk_keeps_up && self.undelivered.is_empty() {
-            committed.min(self.log.last())
-        } else {
-            committed.min(self.durable)
-        }
+        self.history.deliverable(committed, self.disk_keeps_up)
     }
 
     /// Delivers the deliverable entries in order. The `needed` entries are retained for other
     /// servers.
     pub(super) fn deliver(&mut self, committed: Zxid, needed: Needed, out: &mut Vec<ZabOutput>) {
         let upto = self.deliverable(committed);
-        let mut last = self.log.delivered();
-        self.log.deliver(upto, needed, |entry| {
-            let zxid = entry.zxid;
-            self.delivered
-                .advance(std::mem::replace(&mut last, zxid), zxid);
-            out.push(Update::Committed(entry.clone()).into());
-        });
-        let count = self.undelivered.len();
-        while let Some(next) = self.undelivered.pop_front_if(|next| next.zxid <= last) {
-            self.delivered.configuration = Some(next);
-        }
-        if self.undelivered.len() < count {
+        if self.history.deliver(upto, needed, out) == ConfigurationChange::Changed {
             self.configure_removals();
             self.save_membership(out);
         }
@@ -750,7 +648,7 @@ impl LocalState {
     /// Copies the ensemble id and the sole-voter flag from the last delivered configuration to the
     /// epoch record, because recovery needs them even if the log is corrupt.
     fn save_membership(&mut self, out: &mut Vec<ZabOutput>) {
-        let Some(delivered) = &self.delivered.configuration else {
+        let Some(delivered) = self.history.last_delivered_configuration() else {
             return;
         };
         let ensemble = delivered.ensemble;
@@ -759,42 +657,11 @@ impl LocalState {
             record.ensemble = Some(ensemble);
             record.is_sole_voter = is_sole_voter;
         };
-        self.save(change, out);
-    }
-
-    pub(super) fn newest_record(&self) -> EpochRecord {
-        self.next_record.or(self.saving).unwrap_or(self.epochs)
-    }
-
-    /// Writes the epoch record if `change` alters it. Epochs never decrease. One record is written at a time.
-    pub(super) fn save(&mut self, change: impl FnOnce(&mut EpochRecord), out: &mut Vec<ZabOutput>) {
-        let newest = self.newest_record();
-        let mut record = newest;
-        change(&mut record);
-        record.accepted = record.accepted.max(newest.accepted);
-        record.current = record.current.max(newest.current);
-        assert!(
-            record.current == newest.current || record.current <= record.accepted,
-            "an epoch becomes current before it is accepted"
-        );
-        if record == newest {
-            return;
-        }
-        if self.saving.is_none() && !self.is_unrepaired {
-            self.saving = Some(record);
-            out.push(StoreCommand::SaveEpochs(record.into()).into());
-        } else {
-            self.next_record = Some(record);
-        }
+        self.epochs.update(change, out);
     }
 
     pub(super) fn saved(&mut self, record: EpochRecord, out: &mut Vec<ZabOutput>) {
-        assert_eq!(
-            self.saving,
-            Some(record),
-            "a record that was not being written"
-        );
-        let before = std::mem::replace(&mut self.epochs, record);
+        let before = self.epochs.mark_durable(record);
         self.is_changed |= record.has_met_peers != before.has_met_peers;
         if record.files != before.files {
             self.config.file.look_up(&record.files);
@@ -806,11 +673,7 @@ impl LocalState {
         if record.current > before.current {
             out.push(Event::EpochCurrent(record.current).into());
         }
-        self.saving = self.next_record.take();
-        out.extend(
-            self.saving
-                .map(|next| StoreCommand::SaveEpochs(next.into()).into()),
-        );
+        self.epochs.write_next(out);
         if record.is_retired {
             let reason = RETIRED.to_string();
             out.push(ZabOutput::Halt { reason });

@@ -338,7 +338,7 @@ pub fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>)
     let members = (voters.iter())
         .map(|voter| (voter.server, member(false, Some(voter.incarnation))))
         .chain(observers.map(|observer| (observer, member(true, None))));
-    let last = local.log.last();
+    let last = local.history.last();
     // An import's zxid comes from the clock, so older data that was imported later has a higher
     // zxid. The first configuration's zxid must exceed every voter's last zxid, because a voter
     // with a higher zxid would not vote for this server.

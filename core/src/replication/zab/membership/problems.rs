@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The current problems of a server in this role, the most specific first.
 pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     let links = &local.links;
-    let mut problems = Vec::from_iter(local.is_unrepaired.then_some(Problem::Unrepaired));
+    let mut problems = Vec::from_iter(local.epochs.is_unrepaired().then_some(Problem::Unrepaired));
     if local.is_claimed() {
         problems.push(Problem::Claimed);
     }
@@ -42,7 +42,7 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     problems.extend(some_of(links.unrecognised()).map(Problem::OtherDeployment));
     let duplicated = some_of(links.duplicated()).into_iter().flatten();
     problems.extend(duplicated.map(Problem::DuplicatePeer));
-    if is_removed || local.is_unrepaired {
+    if is_removed || local.epochs.is_unrepaired() {
         return problems;
     }
     let Some(configuration) = local.configuration() else {
@@ -60,7 +60,7 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
         let file = file.roles();
         let ensemble = configuration.roles();
         problems.push(Problem::MembershipDiffers { file, ensemble });
-    } else if local.epochs.files.is_disputed && local.trusts_addresses() {
+    } else if local.epochs.durable().files.is_disputed && local.trusts_addresses() {
         problems.extend(
             some_of(file.conflicts(configuration).into_iter()).map(Problem::AddressesDiffer),
         );

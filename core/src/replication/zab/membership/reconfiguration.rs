@@ -63,7 +63,7 @@ pub fn next_configuration(
         None => server == local.me() && local.trusts_addresses(),
     };
     let has_own_addresses =
-        local.has_own_addresses(current) || current.zxid.epoch() == local.epochs.current;
+        local.has_own_addresses(current) || current.zxid.epoch() == local.epochs.current();
     // A joint configuration is normally followed by its final configuration. The exception is a
     // sole voter that waits for the voters in its file: it must not propose anything except the
     // joint configuration that adds them, so it skips the final one. This is safe because

@@ -96,11 +96,11 @@ fn find_offer(local: &LocalState, status: &Status) -> Option<Offer> {
 /// process may have repaired the files, and stopped before it was synchronised or readmitted.
 pub fn must_rejoin(local: &LocalState) -> bool {
     // A repair resets the current epoch, which is stored again once a leader's history is durable.
-    let is_synchronised = local.epochs.current > Epoch::ZERO;
+    let is_synchronised = local.epochs.current() > Epoch::ZERO;
     // Recovery knows only a lower bound for the commit index, so the last configuration decides. It
     // can complete an admission only if the joint configuration before it was committed.
     let is_restored = is_synchronised && is_admitted(local, local.configuration());
-    local.is_unrepaired || local.epochs.has_lost_data && !is_restored
+    local.epochs.is_unrepaired() || local.epochs.durable().has_lost_data && !is_restored
 }
 
 /// True if there is a configuration, and it has this server's present incarnation wherever it lists
