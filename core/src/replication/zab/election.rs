@@ -10,56 +10,12 @@
 //! In ZooKeeper: `FastLeaderElection`. The rule that a candidate must be connected to a quorum is that of ballot
 //! leader election in Omni-Paxos (EuroSys 2023).
 
-use super::config::ZabConfig;
 use super::io::ZabOutput;
-use super::local_state::{LocalState, Transition};
+use super::local_state::LocalState;
 use super::membership::bootstrap;
 use super::messages::status::{PeerState, Position, Status};
-use crate::base::{Epoch, Mono, Now, ProcessId, ReplicaId, earlier};
-
-/// The record of a server's recent failure as a leader. Its own network may be the cause, so it
-/// delays its candidacy in every election, to let its peers elect one of themselves.
-///
-/// The delay does not depend on the peers' statuses, because a server with a faulty network cannot
-/// tell whether its peers form a quorum.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Penalty {
-    failed_at: Mono,
-    expires_at: Mono,
-    /// True if the previous penalty had not expired when the server failed.
-    is_repeated: bool,
-}
-
-impl Penalty {
-    /// The penalty after one more failure. It lasts long enough for every other member to be
-    /// elected and to fail too.
-    pub(super) fn after_failure(self, local: &LocalState, now: Mono) -> Penalty {
-        let config = &local.config;
-        let ticks = local.expect_configuration().members.len() as u64
-            * (config.init_limit + config.sync_limit);
-        Penalty {
-            failed_at: now,
-            expires_at: local.after_ticks(now, ticks),
-            is_repeated: now < self.expires_at,
-        }
-    }
-
-    /// The delay in an election that starts now, in ms.
-    pub(super) fn delay_ms(self, config: &ZabConfig, now: Mono) -> u64 {
-        if self.expires_at <= now {
-            return 0;
-        }
-        // The time that the peers need for an election, at the longest permitted round trip.
-        let election_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
-        if !self.is_repeated {
-            return election_ms;
-        }
-        // The peers may have to finish their disk writes first. They may also have penalties
-        // themselves, so the server that has just failed waits the longest.
-        let elections = if self.failed_at == now { 2 } else { 1 };
-        config.disk_stall_ms() + elections * election_ms
-    }
-}
+use super::step_down::Transition;
+use crate::base::{Mono, Now, ReplicaId, earlier};
 
 /// The state of one election.
 #[derive(Clone, Debug, Default)]
@@ -81,10 +37,10 @@ pub struct Election {
 impl Election {
     /// Starts the election that follows the end of a role.
     pub(super) fn new(local: &LocalState, now: Mono) -> Election {
-        let is_transfer = local.successor.is_some_and(|(_, until)| now < until);
+        let is_transfer = local.candidacy.is_transfer(now);
         let is_dispensable = (local.configuration())
             .is_some_and(|last| last.is_quorum(|voter| voter != local.replica()));
-        let delay_ms = local.penalty.delay_ms(&local.config, now);
+        let delay_ms = local.candidacy.delay_ms(&local.config, now);
         let defers = delay_ms > 0 && is_dispensable && !is_transfer;
         Election {
             defers_until: defers.then(|| now.plus_ms(delay_ms)),
@@ -113,8 +69,7 @@ impl Election {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        local.backoff_until.take_if(|until| *until <= now.mono);
-        local.successor.take_if(|(_, until)| *until <= now.mono);
+        local.candidacy.expire(now.mono);
         self.listens_until = bootstrap::listens_until(local, now.mono)
             .or(dials_until(local, now.mono))
             .or(self.defers_until.filter(|until| now.mono < *until));
@@ -182,80 +137,13 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
     })
 }
 
-/// True if a peer is a candidate, or if a peer other than `leader` has won an election. A quorum
-/// may then be able to form without `leader`.
-pub(super) fn has_rival(local: &LocalState, leader: ProcessId) -> bool {
-    local.peers().any(|peer| match peer.state {
-        PeerState::Looking { vote, .. } => vote == Some(peer.replica),
-        PeerState::Elected { .. } | PeerState::Leading { .. } => peer.process != leader,
-        PeerState::Unavailable
-        | PeerState::Following { .. }
-        | PeerState::Suspecting { .. }
-        | PeerState::LostQuorum { .. } => false,
-    })
-}
-
-/// True if a peer has established an epoch after `epoch`.
-pub(super) fn is_superseded(local: &LocalState, epoch: Epoch) -> bool {
-    local
-        .peers()
-        .any(|peer| peer.state.established_epoch() > Some(epoch))
-}
-
-/// True if another voter still follows `leader`, but suspects it. A voter without a leader is no such
-/// evidence, because a fault of its own links can keep it so forever.
-pub(super) fn is_suspected_by_voter(local: &LocalState, leader: ReplicaId) -> bool {
-    let suspecting = PeerState::Suspecting {
-        leader: leader.server,
-    };
-    local.configuration().is_some_and(|last| {
-        local
-            .peers()
-            .any(|peer| peer.state == suspecting && last.is_voter(peer.replica))
-    })
-}
-
-/// True if a quorum without `leader` suspects it or has no leader, and so could elect another.
-/// This server counts if `suspects` is true. In the Raft thesis: the pre-vote of section 9.6.
-pub(super) fn is_suspected_by_quorum(
-    local: &LocalState,
-    leader: ReplicaId,
-    suspects: bool,
-) -> bool {
-    let status = local.links.peer(leader.server);
-    let has_lost_quorum = status.is_some_and(|it| matches!(it.state, PeerState::LostQuorum { .. }));
-    let agrees = |peer: &Status| match peer.state {
-        // A dial to a leader that receives nothing takes long to fail.
-        PeerState::Looking { vote, .. } => vote != Some(leader) || has_lost_quorum,
-        PeerState::Suspecting { .. } | PeerState::Elected { .. } => true,
-        PeerState::Unavailable
-        | PeerState::Following { .. }
-        | PeerState::Leading { .. }
-        | PeerState::LostQuorum { .. } => false,
-    };
-    // A candidate is connected to a quorum, whose other voters this server may not see. That
-    // does not justify leaving a leader that responds, which may be synchronising those voters.
-    let has_candidate =
-        !has_lost_quorum && local.peers().any(|peer| peer.vote() == Some(peer.replica));
-    let counts = |voter: ReplicaId| {
-        if voter == local.replica() {
-            suspects
-        } else {
-            voter != leader && local.peer(voter).map_or(has_candidate, agrees)
-        }
-    };
-    local
-        .configuration()
-        .is_some_and(|last| last.is_quorum(counts))
-}
-
 /// Chooses the candidate with the most recent log. Among equals it chooses the successor that the
 /// last leader has named, and otherwise the highest server id.
 fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> {
     if !local.is_available() {
         return None;
     }
-    let successor = local.successor.map(|(replica, _)| replica);
+    let successor = local.candidacy.successor();
     // Abstain until the successor has noticed the election, so that no other server wins first.
     let is_late = |peer: &Status| {
         matches!(
@@ -290,7 +178,7 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
 /// True if this server may lead, and a quorum of its configuration is able to follow it.
 fn is_candidate(local: &LocalState) -> bool {
     // A peer with a more recent log never votes for this server.
-    can_lead_with(local, |peer| match peer.state {
+    local.view().can_lead_with(|peer| match peer.state {
         PeerState::Unavailable => false,
         PeerState::Looking { position, .. } => position <= local.position(),
         PeerState::Following { .. }
@@ -299,35 +187,6 @@ fn is_candidate(local: &LocalState) -> bool {
         | PeerState::Leading { .. }
         | PeerState::LostQuorum { .. } => true,
     })
-}
-
-/// True if this server forms a quorum with voters that have no leader and do not vote for `leader`.
-pub(super) fn can_replace(local: &LocalState, leader: ReplicaId) -> bool {
-    can_lead_with(
-        local,
-        |peer| matches!(peer.state, PeerState::Looking { vote, .. } if vote != Some(leader)),
-    )
-}
-
-/// True if this server is connected to a quorum that does not include `leader`.
-pub(super) fn has_quorum_without(local: &LocalState, leader: ReplicaId) -> bool {
-    can_lead_with(local, |peer| {
-        peer.replica != leader && peer.state != PeerState::Unavailable
-    })
-}
-
-/// True if this server may lead, and forms a quorum with connected peers that satisfy `may_vote`.
-fn can_lead_with(local: &LocalState, may_vote: impl Fn(&Status) -> bool) -> bool {
-    let Some(configuration) = local.configuration() else {
-        return false;
-    };
-    let is_connected = |peer: &Status| {
-        may_vote(peer) && peer.level_max >= local.level() && local.links.is_dialled_by(peer)
-    };
-    local.may_lead()
-        && configuration.is_quorum(|voter| {
-            voter == local.replica() || local.peer(voter).is_some_and(is_connected)
-        })
 }
 
 /// The peer to follow without a vote: the established leader with the latest epoch or, if there is
@@ -357,14 +216,14 @@ pub(super) fn may_follow(local: &LocalState, peer: &Status) -> bool {
         PeerState::Leading { .. } => true,
         // This server may be the one that the leader's quorum lacks. But the leader may also be
         // unable to receive, so a quorum that has no leader prefers an election.
-        PeerState::LostQuorum { .. } => !can_lead_with(local, |other| {
-            matches!(other.state, PeerState::Looking { .. })
-        }),
+        PeerState::LostQuorum { .. } => !local
+            .view()
+            .can_lead_with(|other| matches!(other.state, PeerState::Looking { .. })),
         PeerState::Unavailable | PeerState::Following { .. } | PeerState::Suspecting { .. } => {
             false
         }
     };
-    let is_avoided = matches!(local.suspects.get(&peer.replica.server), Some(Some(_)));
+    let is_avoided = local.candidacy.is_avoided(peer.replica.server);
     is_eligible && !is_avoided && can_join(local, peer)
 }
 

@@ -27,6 +27,7 @@ mod membership;
 mod messages;
 pub mod recent_log;
 mod roles;
+mod step_down;
 pub mod syncplan;
 
 #[cfg(test)]

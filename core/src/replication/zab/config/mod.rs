@@ -4,7 +4,7 @@ pub mod server_file;
 
 use super::messages::status::Origin;
 use crate::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits};
-use crate::base::{EnsembleId, FeatureLevel, ProcessId, ServerId};
+use crate::base::{EnsembleId, FeatureLevel, Mono, ProcessId, ServerId};
 use server_file::ServerFile;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,6 +49,10 @@ pub struct ZabConfig {
 }
 
 impl ZabConfig {
+    pub fn after_ticks(&self, start: Mono, ticks: u64) -> Mono {
+        start.plus_ms(ticks * self.tick_ms)
+    }
+
     pub fn sync_limit_ms(&self) -> u64 {
         self.sync_limit * self.tick_ms
     }

@@ -9,9 +9,10 @@ use crate::base::limits::PROPOSE_BYTES;
 use crate::base::{Event, Limit, Now, Offender, Probe, ReplicaId, Zxid};
 use crate::committed_log::{Entry, Update};
 use crate::replication::zab::io::ZabOutput;
-use crate::replication::zab::local_state::{LocalState, Transition};
+use crate::replication::zab::local_state::LocalState;
 use crate::replication::zab::messages::message::Message;
 use crate::replication::zab::recent_log::Needed;
+use crate::replication::zab::step_down::Transition;
 
 impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
@@ -139,7 +140,7 @@ impl Leader {
     /// clients. The wait delays all writes, so it is limited to one leader timeout in total.
     fn wait_for_own_disk(&mut self, local: &LocalState, reached: Zxid, now: Now) -> Zxid {
         if reached <= local.history.durable()
-            || local.disk_full
+            || local.disk.is_full()
             || local.expect_configuration().member(local.me()).is_some()
         {
             return reached;
@@ -197,7 +198,7 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        self.progress_at = now.mono;
+        self.watch.record_progress(now.mono);
         self.disk_lag.record_durable(local.history.durable());
         if self.phase == LeaderPhase::Broadcast {
             out.push(

@@ -5,14 +5,13 @@
 
 use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};
-use crate::base::{Incarnation, Now, Probe, ReplicaId, ServerId, Zxid};
+use crate::base::{Incarnation, Now, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::Configuration;
 use crate::replication::zab::io::ZabOutput;
-use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::membership::reconfiguration::{
-    next_configuration, waits_for_listed_voters,
-};
+use crate::replication::zab::local_state::LocalState;
+use crate::replication::zab::membership::reconfiguration::next_configuration;
+use crate::replication::zab::step_down::{StepDown, Transition};
 use std::collections::BTreeMap;
 
 impl Leader {
@@ -50,13 +49,13 @@ impl Leader {
         }
         if let Some(current) = local.history.settled_configuration() {
             if !current.is_voter(local.replica()) {
-                return Transition::Elect(Probe::LeaderIsNoVoter);
+                return Transition::Elect(StepDown::LeaderIsNoVoter);
             }
             let next = next_configuration(local, current, &synced, &admissible);
             if self.serves {
                 let next = self.after_trial(local, current, next, now);
                 out.extend(next.map(|next| Update::Configure(Box::new(next)).into()));
-            } else if !waits_for_listed_voters(local, current)
+            } else if !local.waits_for_listed_voters(current)
                 || next
                     .as_ref()
                     .is_some_and(|next| !next.is_sole_voter(local.replica()))
@@ -80,7 +79,7 @@ impl Leader {
         for learner in self.learners.values_mut() {
             local.is_changed |= learner.detect_stall(self.committed, &local.config, now.mono);
         }
-        let waited_ms = local.disk_waiting_since.map(|at| now.mono.ms_since(at));
+        let waited_ms = local.disk.waiting_since().map(|at| now.mono.ms_since(at));
         let is_stalled = waited_ms >= Some(local.config.disk_stall_ms());
         local.is_changed |= std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled;
         let current = local.expect_configuration();
@@ -129,7 +128,7 @@ impl Leader {
                 let committed = local.history.committed_configuration();
                 learner.dismissal.get_or_insert(Dismissal {
                     last: committed.map_or(Zxid::ZERO, |committed| committed.zxid),
-                    deadline: local.after_ticks(now.mono, local.config.sync_limit),
+                    deadline: local.config.after_ticks(now.mono, local.config.sync_limit),
                 });
             }
             if let Some(Dismissal { last, deadline }) = learner.dismissal

@@ -38,14 +38,16 @@ pub use upgrade::RaiseError;
 
 pub use transfer::TransferError;
 
-use super::election::is_superseded;
 use super::io::ZabOutput;
 use super::links::WaitingLearner;
 use super::liveness::disk_lag::DiskLag;
 use super::liveness::failure_detector::Contact;
-use super::local_state::{LocalState, Transition};
+use super::liveness::quorum_watch;
+use super::liveness::quorum_watch::QuorumWatch;
+use super::local_state::LocalState;
 use super::messages::message::{LearnerInfo, Message};
-use super::messages::status::{PeerState, Status};
+use super::messages::status::PeerState;
+use super::step_down::{StepDown, Transition};
 use crate::base::event::Notice;
 use crate::base::{
     Epoch, Event, Inventory, LinkId, Mono, Now, Owner, Probe, ReplicaId, ServerId, Zxid,
@@ -104,13 +106,8 @@ pub struct Leader {
     /// The pending confirmations: the ping round that each waits for, and the commit index at the
     /// time of the request.
     confirming: VecDeque<(u64, Zxid)>,
-    /// The time at which discovery, this server's log or a learner's log last made progress. It is
-    /// used only until the epoch is established.
-    progress_at: Mono,
     elected_at: Mono,
-    /// The time at which a quorum of other servers completed the current phase. From then on, the
-    /// leader is waiting only for its own disk.
-    overtaken_at: Option<Mono>,
+    watch: QuorumWatch,
     /// True if, at the last ping, this server's own disk had stopped making progress.
     is_disk_stalled: bool,
     disk_lag: DiskLag,
@@ -147,9 +144,8 @@ impl Leader {
             round: 0,
             trial_after: None,
             confirming: VecDeque::new(),
-            progress_at: now.mono,
             elected_at: now.mono,
-            overtaken_at: None,
+            watch: QuorumWatch::new(now.mono),
             is_disk_stalled: false,
             disk_lag: DiskLag::new(&local.config),
             removal_deadline: None,
@@ -204,31 +200,15 @@ impl Leader {
                 .is_quorum(|voter| self.may_count_on(local, voter))
             {
                 return if self.phase == LeaderPhase::Synchronisation {
-                    local.step_down_with_penalty(Probe::SyncAbandoned, now.mono)
+                    Transition::Elect(StepDown::SyncAbandoned)
                 } else {
-                    Transition::Elect(Probe::VotesLost)
+                    Transition::Elect(StepDown::VotesLost)
                 };
             }
             return Transition::None;
         }
-        let has_lost_quorum = local.detector.contact() != Contact::Live;
-        let is_elsewhere = |peer: &Status| match peer.state {
-            PeerState::Following { leader } | PeerState::Suspecting { leader } => {
-                leader != local.me()
-            }
-            PeerState::Elected { .. }
-            | PeerState::Leading { .. }
-            | PeerState::LostQuorum { .. } => true,
-            // The end of such a peer's link may be queued behind data that never arrives.
-            PeerState::Unavailable | PeerState::Looking { .. } => has_lost_quorum,
-        };
-        let is_deposed = has_lost_quorum && is_superseded(local, self.epoch);
-        if is_deposed
-            || local
-                .expect_configuration()
-                .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
-        {
-            return local.step_down_with_penalty(Probe::QuorumFollowsAnother, now.mono);
+        if let Some(reason) = quorum_watch::review_statuses(&local.view(), self.epoch) {
+            return Transition::Elect(reason);
         }
         self.review_disks(local, now, out);
         match self.reconfigure(local, now, out) {
@@ -244,7 +224,7 @@ impl Leader {
         let window_bytes = local.config.limits.window_bytes;
         let is_low = |voter: ReplicaId| {
             if voter == local.replica() {
-                return Some(local.is_disk_low);
+                return Some(local.disk.is_low());
             }
             let learner = self.learner(voter)?;
             // A learner that lags by more than its window does not count: its disk report is stale.
@@ -268,23 +248,9 @@ impl Leader {
 
     /// True if the replica is this leader, is one of its learners, or is expected to become one.
     fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
-        let is_coming = |peer: &Status| match peer.state {
-            PeerState::Looking { position, vote } => {
-                let is_behind = peer.ensemble.is_none() || position <= local.position();
-                vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
-            }
-            // If two servers are elected, only the one with the older log or the lower id
-            // withdraws. If both withdrew, they could repeat the election forever.
-            PeerState::Elected { position } => {
-                (position, peer.replica) < (local.position(), local.replica())
-                    && local.links.is_dialled_by(peer)
-            }
-            _ => false,
-        };
         replica == local.replica()
             || self.learner(replica).is_some()
-            || (local.peer(replica))
-                .is_some_and(|peer| is_coming(peer) && peer.level_max >= local.level())
+            || quorum_watch::is_expected(&local.view(), replica, local.position())
     }
 
     /// The progress of a replica. A server has at most one accepted link.
@@ -299,7 +265,7 @@ impl Leader {
         let Leader {
             learners, phase: _, epoch: _, absent: _, promised: _, synced: _, serves: _,
             committed: _, next_counter: _, ping_at: _, round: _, trial_after: _, confirming: _,
-            progress_at: _, elected_at: _, overtaken_at: _, is_disk_stalled: _, disk_lag: _,
+            elected_at: _, watch: _, is_disk_stalled: _, disk_lag: _,
             removal_deadline: _, transfer: _, rejects_growth: _,
         } = self;
         inventory.add("learners", Owner::Link, learners.keys());
@@ -447,7 +413,7 @@ impl Leader {
         learner.last_contact = now.mono;
         // While a learner truncates its log or loads a snapshot, any message counts as progress.
         if learner.stage == SyncStage::Resetting && self.phase != LeaderPhase::Broadcast {
-            self.progress_at = now.mono;
+            self.watch.record_progress(now.mono);
         }
         match (message, learner.stage) {
             (
@@ -461,7 +427,7 @@ impl Leader {
                 learner.history = history;
                 // Each voter promises only once, so this cannot prolong the wait indefinitely.
                 if promised && self.phase == LeaderPhase::ProposingEpoch {
-                    self.progress_at = now.mono;
+                    self.watch.record_progress(now.mono);
                 }
                 self.epoch_acked(local, link, promised, current, out)
             }
@@ -484,7 +450,7 @@ impl Leader {
                     learner.stage = SyncStage::Syncing;
                 }
                 if learner.record_ack(zxid) && self.phase != LeaderPhase::Broadcast {
-                    self.progress_at = now.mono;
+                    self.watch.record_progress(now.mono);
                 }
                 self.try_commit(local, now, out);
                 Transition::None

@@ -7,12 +7,13 @@ use super::learner_progress::{SnapshotTransfer, SyncStage};
 use super::{Leader, LeaderPhase};
 use crate::base::event::Notice;
 use crate::base::limits::{EPOCH_MAX, SNAPSHOT_CHUNKS_MAX};
-use crate::base::{Epoch, Event, LinkId, Now, Probe};
+use crate::base::{Epoch, Event, LinkId, Now};
 use crate::committed_log::{SnapshotReader, Update};
 use crate::replication::zab::io::ZabOutput;
-use crate::replication::zab::local_state::{LocalState, Transition};
+use crate::replication::zab::local_state::LocalState;
 use crate::replication::zab::messages::message::{LeaderInfo, Message};
 use crate::replication::zab::messages::status::Position;
+use crate::replication::zab::step_down::{StepDown, Transition};
 use crate::replication::zab::syncplan;
 use crate::replication::zab::syncplan::SyncPlan;
 use bytes::Bytes;
@@ -31,7 +32,7 @@ impl Leader {
             _ if accepted > self.epoch => {
                 // The learner has accepted a later epoch and will not follow this one. Only a new
                 // election can choose an epoch that both accept.
-                Transition::Elect(Probe::LearnerHasLaterEpoch)
+                Transition::Elect(StepDown::LearnerHasLaterEpoch)
             }
             LeaderPhase::ProposingEpoch | LeaderPhase::Synchronisation | LeaderPhase::Broadcast => {
                 self.send_leader_info(local, link, out);
@@ -63,7 +64,7 @@ impl Leader {
         let epoch = Epoch(highest.0 + 1);
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
-        self.progress_at = now.mono;
+        self.watch.record_progress(now.mono);
         local.epochs.promise(epoch, out);
         for link in self.links_at(SyncStage::InfoReceived) {
             self.send_leader_info(local, link, out);
@@ -95,7 +96,7 @@ impl Leader {
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
         if is_ahead && !established && local.expect_configuration().is_voter(learner.replica) {
-            return Transition::Elect(Probe::LearnerHasLaterLog);
+            return Transition::Elect(StepDown::LearnerHasLaterLog);
         }
         learner.stage = SyncStage::EpochAcked;
         if promised {
@@ -120,7 +121,7 @@ impl Leader {
             return;
         }
         self.phase = LeaderPhase::Synchronisation;
-        self.overtaken_at = None;
+        self.watch.begin_phase();
         let inherited = local.history.last();
         local
             .epochs

@@ -12,8 +12,9 @@ use super::learner_progress::{LearnerProgress, SyncStage};
 use crate::base::{Event, Mono, Now, Probe, ReplicaId, ServerId};
 use crate::committed_log::Update;
 use crate::replication::zab::io::ZabOutput;
-use crate::replication::zab::local_state::{LocalState, Transition};
+use crate::replication::zab::local_state::LocalState;
 use crate::replication::zab::messages::message::Message;
+use crate::replication::zab::step_down::{StepDown, Transition};
 use thiserror::Error;
 
 /// Why the leadership cannot be transferred to a server.
@@ -151,8 +152,10 @@ impl Leader {
             return Transition::None;
         }
         if transfer.announced_in.is_some() {
-            local.prefer(transfer.successor, now.mono);
-            return Transition::Elect(Probe::Transferred);
+            local
+                .candidacy
+                .prefer(transfer.successor, &local.config, now.mono);
+            return Transition::Elect(StepDown::Transferred);
         }
         for link in self.links_at(SyncStage::UpToDate) {
             local.send(link, Message::Successor(transfer.successor), out);

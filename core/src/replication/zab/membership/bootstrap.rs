@@ -79,7 +79,9 @@ pub fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
 /// it.
 pub fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let file = &local.config.file;
-    let until = local.after_ticks(local.started_at, local.config.sync_limit);
+    let until = local
+        .config
+        .after_ticks(local.started_at, local.config.sync_limit);
     let listens = local.ensemble().is_none()
         && now < until
         && file.reconfig_enabled
@@ -97,10 +99,7 @@ pub fn remember_members(local: &mut LocalState) {
     }
     let members = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
     let members: Vec<ServerId> = members.map(|peer| peer.replica.server).collect();
-    local.known_members.extend(members);
-    for empty in local.links.peers().filter(|peer| peer.ensemble.is_none()) {
-        local.known_members.remove(&empty.replica.server);
-    }
+    local.membership.update_known_members(members, &local.links);
 }
 
 /// The listed voters, if this empty server and its peers may bootstrap.
@@ -120,7 +119,7 @@ pub fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>
             _ => Problem::OtherEnsemble(with_data),
         });
     }
-    let mut disconnected = local.known_members.clone();
+    let mut disconnected = local.membership.known_members().clone();
     disconnected.extend(local.links.listed_with_data());
     disconnected.extend(local.links.peers().flat_map(|peer| &peer.members));
     if !disconnected.is_empty() {

@@ -1,7 +1,6 @@
 //! Diagnoses membership problems for the operator, such as the reason why a server does not serve.
 
 use super::bootstrap;
-use super::reconfiguration::waits_for_listed_voters;
 use crate::base::event::Role;
 use crate::base::{Mono, Problem, ReplicaId, ServerId};
 use crate::members::Configuration;
@@ -33,7 +32,9 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
         problems.push(Problem::Removed);
     }
     problems.extend(some_of(links.rejecting()).map(Problem::Duplicate));
-    let contradicting = links.peers().filter(|peer| local.is_contradicted_by(peer));
+    let contradicting = links
+        .peers()
+        .filter(|peer| local.candidacy.is_contradicted_by(peer));
     problems.extend(contradicting.map(|peer| Problem::Contradicted(peer.replica.server)));
     let outsiders = links
         .other_ensemble_peers()
@@ -54,7 +55,7 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
         return problems;
     };
     let file = &local.config.file;
-    if waits_for_listed_voters(local, configuration) {
+    if local.waits_for_listed_voters(configuration) {
         problems.push(Problem::SoleVoterWaits(file.roles()));
     } else if !file.reconfig_enabled && file.roles() != configuration.roles() {
         let file = file.roles();

@@ -22,29 +22,6 @@ fn files<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> Files<'a> {
         .collect()
 }
 
-/// True if this leader is the sole voter and must not serve until the other voters in its file have
-/// joined it. With `reconfigEnabled`, it does not wait if the file is older than the configuration.
-pub fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
-    let file = &local.config.file;
-    let is_awaited = |id: &ServerId| *id != local.me() && !is_line_outdated(local, current, *id);
-    current.is_sole_voter(local.replica())
-        && file.roles().voters.iter().any(is_awaited)
-        && !(file.reconfig_enabled && file.trusts(current))
-}
-
-/// True if this server's file lists `voter` only because the file predates the `reconfig` that
-/// removed that voter. The addresses must match, because the same server id at another
-/// address may belong to another ensemble.
-fn is_line_outdated(local: &LocalState, current: &Configuration, voter: ServerId) -> bool {
-    let file = &local.config.file;
-    // `gamekeeper recover` discards all addresses, and takes the membership from the file.
-    let is_recovered = !current.retired.is_empty() && current.deployment.is_none();
-    let removed = current.removed.iter().find(|former| former.server == voter);
-    let stored = removed.and_then(|former| former.line.as_ref());
-    let lines = stored.zip(file.members().0.get(&voter));
-    file.reconfig_enabled && !is_recovered && lines.is_some_and(|(a, b)| a.name() == b.name())
-}
-
 /// Drafts the configuration that follows `current`, which must be committed. `synced` are the
 /// replicas that are caught up, the leader included, and `admissible` are those of them that may
 /// become voters. Returns `None` if nothing has to change, or if the change must wait.
@@ -69,7 +46,7 @@ pub fn next_configuration(
     // joint configuration that adds them, so it skips the final one. This is safe because
     // committing the current joint configuration already required a majority of its incoming
     // voters.
-    if !current.is_joint() || waits_for_listed_voters(local, current) {
+    if !current.is_joint() || local.waits_for_listed_voters(current) {
         let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let joint = next.joint(&roles, admissible);
         if roles != current.roles() && !roles.has_majority(|id| admissible.contains_key(&id)) {
@@ -96,7 +73,7 @@ fn desired_roles(
     current: &Configuration,
     synced: &[ReplicaId],
 ) -> Option<Roles> {
-    if local.config.file.reconfig_enabled && !waits_for_listed_voters(local, current) {
+    if local.config.file.reconfig_enabled && !local.waits_for_listed_voters(current) {
         return None;
     }
     let mut lists: BTreeMap<Roles, BTreeSet<ServerId>> = BTreeMap::new();

@@ -9,7 +9,6 @@
 
 use crate::base::{Epoch, Mono, ServerId, Zxid};
 use crate::members::Configuration;
-use crate::replication::zab::election::may_follow;
 use crate::replication::zab::local_state::LocalState;
 use crate::replication::zab::messages::status::{PeerState, Status};
 use std::collections::BTreeMap;
@@ -35,8 +34,15 @@ pub struct RepairWait {
 
 impl RepairWait {
     /// Handles a status that has just arrived. Returns true if the server may repair its files.
-    pub fn observe(&mut self, local: &LocalState, status: &Status, now: Mono) -> bool {
-        let offer = find_offer(local, status);
+    /// `may_follow` is true if an election would let this server follow the sender.
+    pub fn observe(
+        &mut self,
+        local: &LocalState,
+        status: &Status,
+        may_follow: bool,
+        now: Mono,
+    ) -> bool {
+        let offer = find_offer(local, status, may_follow);
         if let PeerState::LostQuorum { epoch } = status.state
             && self.offer == Some(Offer::Leader(epoch))
         {
@@ -73,10 +79,10 @@ impl RepairWait {
 }
 
 /// Returns the source that can replace this server's data, provided that `status` is not outdated.
-fn find_offer(local: &LocalState, status: &Status) -> Option<Offer> {
+fn find_offer(local: &LocalState, status: &Status, may_follow: bool) -> Option<Offer> {
     let leads = matches!(status.state, PeerState::Leading { .. })
         && local.peer(status.replica) == Some(status)
-        && may_follow(local, status);
+        && may_follow;
     // A bootstrap needs every voter, so the first leader cannot precede the repair.
     let has_import = |server| {
         local.links.peer(server).is_some_and(|peer| {
