@@ -103,8 +103,9 @@ impl Boot {
     }
 
     pub fn ensemble(&self) -> Option<EnsembleId> {
-        let in_log = self.configuration().map(|last| last.ensemble);
-        in_log.or(self.epochs.ensemble)
+        self.configuration()
+            .map(|last| last.ensemble)
+            .or(self.epochs.ensemble)
     }
 
     pub fn last(&self) -> Zxid {
@@ -151,7 +152,10 @@ impl Boot {
         {
             return Err(BootError::OtherServer(owner));
         }
-        match self.configuration().filter(|_| config.file.is_standalone()) {
+        if !config.file.is_standalone() {
+            return Ok(());
+        }
+        match self.configuration() {
             Some(last) if !last.is_sole_voter(self.replica) => {
                 Err(BootError::NotStandalone(last.roles()))
             }

@@ -38,7 +38,8 @@ impl Election {
     /// Starts the election that follows the end of a role.
     pub(super) fn new(local: &LocalState, now: Mono) -> Election {
         let is_transfer = local.candidacy.is_transfer(now);
-        let is_dispensable = (local.configuration())
+        let is_dispensable = local
+            .configuration()
             .is_some_and(|last| last.is_quorum(|voter| voter != local.replica()));
         let delay_ms = local.candidacy.delay_ms(&local.config, now);
         let defers = delay_ms > 0 && is_dispensable && !is_transfer;
@@ -92,8 +93,9 @@ impl Election {
             self.finalize_at = None;
             return Transition::None;
         }
-        let is_unanimous =
-            (local.peers()).all(|peer| agrees(peer) || !configuration.is_voter(peer.replica));
+        let is_unanimous = local
+            .peers()
+            .all(|peer| agrees(peer) || !configuration.is_voter(peer.replica));
         let wait_ms = local.config.finalize_wait_ms;
         let finalize_at = *self.finalize_at.get_or_insert(now.mono.plus_ms(wait_ms));
         if !is_unanimous && now.mono < finalize_at {
@@ -110,7 +112,7 @@ impl Election {
 /// peer. A peer may report that `gamekeeper recover` has replaced this server's ensemble, and
 /// servers of the old ensemble that restart together must learn that before they elect a leader.
 fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
-    let until = (local.started_at).plus_ms(local.config.leader_timeout_ms());
+    let until = local.started_at.plus_ms(local.config.leader_timeout_ms());
     (now < until && !local.links.has_tried_all()).then_some(until)
 }
 
@@ -192,18 +194,21 @@ fn is_candidate(local: &LocalState) -> bool {
 /// The peer to follow without a vote: the established leader with the latest epoch or, if there is
 /// none, the election winner with the most recent log.
 fn existing_leader(local: &LocalState) -> Option<&Status> {
-    let leaders = local.peers().filter_map(|peer| match peer.state {
-        PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => {
-            Some(((Some(epoch), Position::default()), peer))
-        }
-        PeerState::Elected { position } => Some(((None, position), peer)),
-        PeerState::Unavailable
-        | PeerState::Looking { .. }
-        | PeerState::Following { .. }
-        | PeerState::Suspecting { .. } => None,
-    });
-    let leaders = leaders.filter(|(_, peer)| local.is_available() && may_follow(local, peer));
-    leaders.max_by_key(|(rank, _)| *rank).map(|(_, peer)| peer)
+    local
+        .peers()
+        .filter_map(|peer| match peer.state {
+            PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => {
+                Some(((Some(epoch), Position::default()), peer))
+            }
+            PeerState::Elected { position } => Some(((None, position), peer)),
+            PeerState::Unavailable
+            | PeerState::Looking { .. }
+            | PeerState::Following { .. }
+            | PeerState::Suspecting { .. } => None,
+        })
+        .filter(|(_, peer)| local.is_available() && may_follow(local, peer))
+        .max_by_key(|(rank, _)| *rank)
+        .map(|(_, peer)| peer)
 }
 
 /// True if this server may vote for the peer or connect to it as a learner.

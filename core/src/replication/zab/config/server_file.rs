@@ -124,7 +124,11 @@ impl ServerFile {
             let is_new = |address| stored.client_addresses().all(|known| known != address);
             (is_moved || *id == self.me && listed.client_addresses().any(is_new)).then_some(*id)
         });
-        conflicts.filter(|_| self.reconfig_enabled).collect()
+        if self.reconfig_enabled {
+            conflicts.collect()
+        } else {
+            Vec::new()
+        }
     }
 
     pub(crate) fn set_members(&mut self, members: Members) {
@@ -157,10 +161,14 @@ impl ServerFile {
         configuration: Option<&Configuration>,
         is_wanted: impl Fn(&Member) -> bool,
     ) -> Addresses {
-        let trusted = configuration.filter(|configuration| self.trusts(configuration));
-        let members = trusted.into_iter().flat_map(Configuration::sides).flatten();
-        let stored = members.filter_map(|(id, member)| Some((id, member.line.as_ref()?)));
-        let stored: Vec<_> = stored.filter(|(_, line)| !line.is_wildcard()).collect();
+        let stored: Vec<_> = configuration
+            .filter(|configuration| self.trusts(configuration))
+            .into_iter()
+            .flat_map(Configuration::sides)
+            .flatten()
+            .filter_map(|(id, member)| Some((id, member.line.as_ref()?)))
+            .filter(|(_, line)| !line.is_wildcard())
+            .collect();
         let listed = self.members.0.iter().filter(|(_, line)| is_wanted(line));
         let mut sources = [listed.collect(), stored];
         if self.reconfig_enabled {
@@ -183,10 +191,13 @@ impl ServerFile {
     }
 
     fn lines_of(&self, configuration: &Configuration, is_trusted: bool) -> Members {
-        let members = configuration.members.iter();
-        let lines = members.filter_map(|(id, member)| {
+        let lines = configuration.members.iter().filter_map(|(id, member)| {
             let listed = self.members.0.get(id);
-            let stored = member.line.as_ref().filter(|_| is_trusted);
+            let stored = if is_trusted {
+                member.line.as_ref()
+            } else {
+                None
+            };
             let mut line = if self.reconfig_enabled && member.is_requested {
                 stored.or(listed)?.clone()
             } else {
@@ -196,7 +207,9 @@ impl ServerFile {
                 line.inherit_client_addresses(stored);
             }
             line.observes = member.observes;
-            if let Some(own) = listed.filter(|_| *id == self.me) {
+            if let Some(own) = listed
+                && *id == self.me
+            {
                 // The address at which the peers reach this server may not be one that it can bind.
                 if own.is_wildcard() {
                     line.host.clone_from(&own.host);

@@ -31,8 +31,9 @@ impl Leader {
 
     /// True if [`Leader::replicate`] has something to do.
     pub fn has_unsent(&self, local: &LocalState) -> bool {
-        let mut learners = self.learners.values();
-        learners.any(|learner| self.is_due(local, learner))
+        self.learners
+            .values()
+            .any(|learner| self.is_due(local, learner))
     }
 
     fn is_due(&self, local: &LocalState, learner: &LearnerProgress) -> bool {
@@ -58,8 +59,10 @@ impl Leader {
     /// memory is disconnected and synchronises again.
     pub fn replicate(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let window_bytes = local.config.limits.window_bytes;
-        let due = self.learners.iter();
-        let due = due.filter(|(_, learner)| self.is_due(local, learner));
+        let due = self
+            .learners
+            .iter()
+            .filter(|(_, learner)| self.is_due(local, learner));
         for link in due.map(|(link, _)| *link).collect::<Vec<_>>() {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
@@ -70,8 +73,12 @@ impl Leader {
                 self.drop_learner(local, link, now, out);
                 continue;
             }
-            let after = local.history.log().after(learner.sent);
-            let mut next = after.take_while(|entry| entry.zxid <= last).peekable();
+            let mut next = local
+                .history
+                .log()
+                .after(learner.sent)
+                .take_while(|entry| entry.zxid <= last)
+                .peekable();
             while next.peek().is_some() && learner.has_capacity(window_bytes) {
                 let mut entries = Vec::new();
                 let mut bytes = 0;
@@ -130,7 +137,9 @@ impl Leader {
     pub fn is_quorum_ahead(&self, local: &LocalState) -> bool {
         local.expect_configuration().is_quorum(|voter| {
             self.held_by(local, voter) > local.history.durable()
-                && self.learner(voter).is_some_and(|it| !it.is_stalled)
+                && self
+                    .learner(voter)
+                    .is_some_and(|learner| !learner.is_stalled)
         })
     }
 
@@ -163,14 +172,17 @@ impl Leader {
 
     /// The delivered entries that the other members still need.
     pub fn needed(&self, local: &LocalState) -> Needed {
-        let learners = self.learners.values();
-        let served = learners.filter(|learner| learner.stage >= SyncStage::Resetting);
-        let sent = served.map(|learner| learner.sent).min();
-        let connected = self
+        let sent = self
             .learners
             .values()
-            .filter_map(LearnerProgress::resume_point);
-        let resume_points = connected.chain(self.absent.values().copied());
+            .filter(|learner| learner.stage >= SyncStage::Resetting)
+            .map(|learner| learner.sent)
+            .min();
+        let resume_points = self
+            .learners
+            .values()
+            .filter_map(LearnerProgress::resume_point)
+            .chain(self.absent.values().copied());
         // A member that is behind the history needs a snapshot anyway, so it retains nothing.
         let acked = resume_points
             .filter(|zxid| *zxid >= local.history.log().floor())

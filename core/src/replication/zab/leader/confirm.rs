@@ -45,9 +45,9 @@ impl Leader {
             }
             let learner = self
                 .learner(voter)
-                .filter(|l| l.stage == SyncStage::UpToDate);
+                .filter(|learner| learner.stage == SyncStage::UpToDate);
             learner
-                .map(|l| (l.pong, l.ping_sent_at))
+                .map(|learner| (learner.pong, learner.ping_sent_at))
                 .unwrap_or_default()
         })
     }

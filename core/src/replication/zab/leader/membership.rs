@@ -23,15 +23,17 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        let learners = self.learners.values();
-        let synced = learners
+        let synced: Vec<ReplicaId> = self
+            .learners
+            .values()
             .filter(|learner| {
                 learner.stage >= SyncStage::NewLeaderAcked && learner.dismissal.is_none()
             })
             .map(|learner| learner.replica)
-            .chain([local.replica()]);
-        let synced: Vec<ReplicaId> = synced.collect();
-        let admissible: BTreeMap<_, _> = (synced.iter())
+            .chain([local.replica()])
+            .collect();
+        let admissible: BTreeMap<_, _> = synced
+            .iter()
             .filter(|replica| self.is_admissible(local, **replica))
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
@@ -42,8 +44,8 @@ impl Leader {
         let stalled = self
             .learners
             .values()
-            .filter(|learner| learner.is_stalled || local.peer(learner.replica).is_none());
-        let stalled = stalled.map(|learner| learner.replica.server);
+            .filter(|learner| learner.is_stalled || local.peer(learner.replica).is_none())
+            .map(|learner| learner.replica.server);
         for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
             healthy.remove(&server);
         }
@@ -97,14 +99,16 @@ impl Leader {
     fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let current = local.expect_configuration();
         let is_informed = |server: ServerId| {
-            let mut learners = self.learners.values();
             server == local.me()
-                || learners.any(|l| l.replica.server == server && l.acked >= current.version)
+                || self.learners.values().any(|learner| {
+                    learner.replica.server == server && learner.acked >= current.version
+                })
         };
         let is_return_known = || {
-            let mut members = current.members.iter();
             current.member(replica.server).is_some()
-                && members
+                && current
+                    .members
+                    .iter()
                     .all(|(server, member)| member.incarnation.is_none() || is_informed(*server))
         };
         let was_removed = current.was_removed(replica.server);

@@ -123,11 +123,11 @@ impl Leader {
         assert!(local.is_available(), "an unavailable server leads");
         assert!(local.may_lead(), "a server without a vote leads");
         // The members' logs are unknown until they connect, so they may need the whole history.
-        let members = local
+        let others = local
             .configuration()
             .into_iter()
-            .flat_map(|it| it.members.keys());
-        let others = members.filter(|server| **server != local.me());
+            .flat_map(|last| last.members.keys())
+            .filter(|server| **server != local.me());
         Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
@@ -255,8 +255,9 @@ impl Leader {
 
     /// The progress of a replica. A server has at most one accepted link.
     fn learner(&self, replica: ReplicaId) -> Option<&LearnerProgress> {
-        let mut learners = self.learners.values();
-        learners.find(|learner| learner.replica == replica)
+        self.learners
+            .values()
+            .find(|learner| learner.replica == replica)
     }
 
     pub(super) fn add_to(&self, inventory: &mut Inventory) {
@@ -299,11 +300,11 @@ impl Leader {
     }
 
     fn links_at(&self, stage: SyncStage) -> Vec<LinkId> {
-        let learners = self
-            .learners
+        self.learners
             .iter()
-            .filter(|(_, learner)| learner.stage == stage);
-        learners.map(|(link, _)| *link).collect()
+            .filter(|(_, learner)| learner.stage == stage)
+            .map(|(link, _)| *link)
+            .collect()
     }
 
     pub(super) fn state(&self, local: &LocalState) -> PeerState {
@@ -337,8 +338,11 @@ impl Leader {
         if is_other_ensemble || !local.is_epoch_plausible(server, info.accepted, now, out) {
             return Transition::None;
         }
-        let mut learners = self.learners.iter();
-        if let Some((&older, _)) = learners.find(|(_, l)| l.replica.server == server) {
+        if let Some((&older, _)) = self
+            .learners
+            .iter()
+            .find(|(_, learner)| learner.replica.server == server)
+        {
             self.drop_learner(local, older, now, out);
         }
         let incarnation = info.incarnation;

@@ -128,8 +128,8 @@ impl Leader {
         let successor = self.learner(transfer.successor);
         let last = local.history.last();
         let voters = local.expect_configuration();
-        let Some(successor) =
-            successor.filter(|it| elapsed_ms < timeout_ms && voters.is_settled_voter(it.replica))
+        let Some(successor) = successor
+            .filter(|learner| elapsed_ms < timeout_ms && voters.is_settled_voter(learner.replica))
         else {
             self.transfer = None;
             out.extend(Event::warning(Probe::TransferAbandoned).map(Into::into));
@@ -140,8 +140,10 @@ impl Leader {
         let is_ready = |learner: &LearnerProgress| learner.acked >= last && learner.pong >= round;
         // A learner that lags might need a snapshot from the successor, which would disconnect its
         // clients. The leader waits for such learners too, but only for half of the leader timeout.
-        let mut serving =
-            (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate && !it.is_stalled);
+        let mut serving = self
+            .learners
+            .values()
+            .filter(|learner| learner.stage == SyncStage::UpToDate && !learner.is_stalled);
         if !is_ready(successor)
             || local.history.delivered() < last
             || !local.history.is_durable()

@@ -55,8 +55,9 @@ impl Leader {
             return Err(RaiseError::Reached(current.level));
         }
         // A learner that is not a member counts too, because it is probably about to become one.
-        let learners = self.learners.values();
-        let unsupported: BTreeSet<ServerId> = learners
+        let unsupported: BTreeSet<ServerId> = self
+            .learners
+            .values()
             .map(|learner| (learner.replica.server, learner.level_max))
             .chain([(local.me(), local.config.level_max)])
             .filter_map(|(server, level_max)| (level_max < level).then_some(server))
@@ -65,12 +66,17 @@ impl Leader {
             return Err(RaiseError::Unsupported(Vec::from_iter(unsupported), level));
         }
         let is_present = |server: ServerId| {
-            let mut learners = self.learners.values();
             server == local.me()
-                || learners.any(|l| l.replica.server == server && l.stage == SyncStage::UpToDate)
+                || self.learners.values().any(|learner| {
+                    learner.replica.server == server && learner.stage == SyncStage::UpToDate
+                })
         };
-        let members = current.members.keys().copied();
-        let absent: Vec<ServerId> = members.filter(|server| !is_present(*server)).collect();
+        let absent: Vec<ServerId> = current
+            .members
+            .keys()
+            .copied()
+            .filter(|server| !is_present(*server))
+            .collect();
         if !absent.is_empty() {
             return Err(RaiseError::Absent(absent));
         }
@@ -91,8 +97,10 @@ impl Leader {
     /// leader whose feature level it does not support, but it may have chosen this leader from a
     /// status that was out of date.
     pub fn drop_too_old(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-        let learners = self.learners.iter();
-        let too_old = learners.filter(|(_, learner)| learner.level_max < local.level());
+        let too_old = self
+            .learners
+            .iter()
+            .filter(|(_, learner)| learner.level_max < local.level());
         for link in too_old.map(|(link, _)| *link).collect::<Vec<_>>() {
             self.drop_learner(local, link, now, out);
         }

@@ -38,8 +38,11 @@ impl Removals {
     ) -> BTreeSet<ServerId> {
         // Map each removed server to the latest configuration in which it is known not to be a
         // member.
-        let removed = self.removed.iter();
-        let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
+        let mut removed: BTreeMap<_, _> = self
+            .removed
+            .iter()
+            .map(|id| (*id, self.configuration))
+            .collect();
         // This server may have missed a removal, or forgotten it when its disk was lost. A peer
         // without a leader is no witness, because it may have missed the return of that server.
         for (sender, status) in statuses.iter().filter(|(id, _)| is_known(**id)) {
@@ -80,7 +83,10 @@ impl Removals {
                 || others.any(|(id, status)| is_added(status) || is_desired(id, status))
                 || !self.identifies_peers && statuses.get(&server).is_some_and(|own| asks(own))
         };
-        let excluded = removed.iter().filter(|(id, since)| !is_back(**id, **since));
-        excluded.map(|(id, _)| *id).collect()
+        removed
+            .iter()
+            .filter(|(id, since)| !is_back(**id, **since))
+            .map(|(id, _)| *id)
+            .collect()
     }
 }

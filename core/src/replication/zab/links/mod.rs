@@ -181,7 +181,9 @@ impl Links {
             former: _, reported: _, duplicates: _, unrecognised: _, dial_at: _,
         } = self;
         inventory.add("links", Owner::Link, links.keys());
-        let dialled = diallers.values().filter_map(|it| it.link.as_ref());
+        let dialled = diallers
+            .values()
+            .filter_map(|dialler| dialler.link.as_ref());
         inventory.add("diallers", Owner::Link, dialled.map(|(link, _)| link));
         inventory.add("peers", Owner::Peer, peers.keys());
         let excluding = excluded_by.iter().map(|status| &status.replica.server);
@@ -211,10 +213,13 @@ impl Links {
 
     /// The removed servers that are running and could catch up if they were added again.
     pub fn connected_but_excluded(&self) -> BTreeSet<ServerId> {
-        let statuses = self.links.values().filter_map(|link| link.status.as_ref());
-        let own = statuses.filter(|status| !status.is_outside_of(self.ensemble));
-        let servers = own.map(|status| status.replica.server);
-        servers.filter(|id| self.excluded.contains(id)).collect()
+        self.links
+            .values()
+            .filter_map(|link| link.status.as_ref())
+            .filter(|status| !status.is_outside_of(self.ensemble))
+            .map(|status| status.replica.server)
+            .filter(|id| self.excluded.contains(id))
+            .collect()
     }
 
     /// True if this server has dialled the peer, and can therefore also open a learner link to it.
@@ -224,16 +229,17 @@ impl Links {
 
     /// True if the peer has dialled this server, and can therefore also open a learner link to it.
     pub fn is_dialled_by(&self, peer: &Status) -> bool {
-        let accepted = self.accepted(peer.replica.server);
-        let mut statuses = accepted.filter_map(|(_, link)| link.status.as_ref());
-        statuses.any(|status| status.process == peer.process)
+        self.accepted(peer.replica.server)
+            .filter_map(|(_, link)| link.status.as_ref())
+            .any(|status| status.process == peer.process)
     }
 
     /// The servers that responded at a configured address and belong to an ensemble, including
     /// those that close every link to this server.
     pub fn listed_with_data(&self) -> impl Iterator<Item = ServerId> {
-        let diallers = self.diallers.iter();
-        diallers.filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
+        self.diallers
+            .iter()
+            .filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
     }
 
     /// True once a dial to every known server has either returned a status or failed.
@@ -243,29 +249,36 @@ impl Links {
 
     /// The servers for which a duplicate process is connected.
     pub fn duplicated(&self) -> impl Iterator<Item = ServerId> {
-        let links = self.links.values();
-        links.filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
+        self.links
+            .values()
+            .filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
     }
 
     /// The servers that consider this process a duplicate.
     pub fn rejecting(&self) -> impl Iterator<Item = ServerId> {
-        let links = self.links.values();
-        links.filter_map(|link| link.rejects.then_some(link.peer))
+        self.links
+            .values()
+            .filter_map(|link| link.rejects.then_some(link.peer))
     }
 
     /// The servers that are not peers because they have no address in common with this one.
     pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
-        let servers = self.unrecognised.keys().copied();
-        servers.filter(|server| !self.peers.contains_key(server))
+        self.unrecognised
+            .keys()
+            .copied()
+            .filter(|server| !self.peers.contains_key(server))
     }
 
     /// The processes that have dialled in and are accepted although they have no address in common
     /// with this server.
     pub fn recognised(&self) -> Vec<ProcessId> {
-        let accepted = self.links.iter().filter(|(id, _)| !id.is_dialled());
-        let statuses = accepted.filter_map(|(_, link)| link.status.as_deref());
-        let unrelated = statuses.filter(|status| !self.shares_address(status));
-        unrelated.map(|status| status.process).collect()
+        self.links
+            .iter()
+            .filter(|(id, _)| !id.is_dialled())
+            .filter_map(|(_, link)| link.status.as_deref())
+            .filter(|status| !self.shares_address(status))
+            .map(|status| status.process)
+            .collect()
     }
 
     /// True if, for at least one server id, the sender reports an address that this server's file
@@ -327,10 +340,11 @@ impl Links {
         }
         let closed = match kind {
             LinkKind::Learner => vec![id],
-            LinkKind::Election => {
-                let all = self.accepted(peer).map(|(other, _)| *other);
-                all.filter(|other| *other != id).collect()
-            }
+            LinkKind::Election => self
+                .accepted(peer)
+                .map(|(other, _)| *other)
+                .filter(|other| *other != id)
+                .collect(),
         };
         for link in closed {
             self.close(link, now, out);
@@ -400,7 +414,9 @@ impl Links {
         let is_other_ensemble = status.is_outside_of(self.ensemble);
         // A status that declares this server's ensemble retired is trusted even without a common
         // address, because stopping by mistake is safer than running two ensembles.
-        let retires = (self.ensemble).is_some_and(|own| status.retired.contains(&own));
+        let retires = self
+            .ensemble
+            .is_some_and(|own| status.retired.contains(&own));
         // A sender with no address in common is trusted only once its status lists this process in
         // `recognised`. The first status on a link is inconclusive, because the sender does not
         // know yet which process has dialled it.
@@ -535,7 +551,8 @@ impl Links {
         // Keep a server in `unrecognised` long enough for the dialler to try all of that server's
         // addresses and return to the same one.
         let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
-        (self.unrecognised).retain(|_, at| now < at.plus_ms(remember_ms));
+        self.unrecognised
+            .retain(|_, at| now < at.plus_ms(remember_ms));
         self.close_other_deployments(now, out);
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
             self.verify(server, now, out);
@@ -550,8 +567,12 @@ impl Links {
                 self.diallers.get_mut(&server).expect("just seen").link = Some((link, address));
             }
         }
-        let idle = self.diallers.values().filter(|d| d.link.is_none());
-        self.dial_at = idle.map(|dialler| dialler.dial_at).min();
+        self.dial_at = self
+            .diallers
+            .values()
+            .filter(|d| d.link.is_none())
+            .map(|dialler| dialler.dial_at)
+            .min();
     }
 
     /// Compares the processes that have dialled in as `server` with the one that responds at its
@@ -605,8 +626,9 @@ impl Links {
             }
         }
         trusted.sort_by_key(|(is_dialled, serial, _)| (*is_dialled, *serial));
-        let chosen = trusted.iter();
-        let chosen = chosen.map(|(.., status)| (status.replica.server, Arc::clone(status)));
+        let chosen = trusted
+            .iter()
+            .map(|(.., status)| (status.replica.server, Arc::clone(status)));
         let mut peers: BTreeMap<_, _> = chosen.collect();
         let all = self.links.values().filter_map(|link| link.status.as_ref());
         for status in all.chain(self.peers.values()) {
@@ -622,7 +644,8 @@ impl Links {
         self.excluded.remove(&self.me);
         peers.retain(|server, _| !self.excluded.contains(server));
         let excludes_me = |status: &Status| status.excluded.contains(&self.me);
-        self.excluded_by = (peers.values())
+        self.excluded_by = peers
+            .values()
             .filter(|peer| excludes_me(peer) && peer.configuration >= self.removals.configuration)
             .cloned()
             .collect();
@@ -665,12 +688,17 @@ impl Links {
     /// source address of the peer's own connection.
     fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         let mut all = self.configured.clone();
-        let peers = self.peers.iter();
-        let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
+        let stated = self
+            .peers
+            .iter()
+            .filter_map(|(id, status)| status.addresses.get_key_value(id));
         // A removed server must find the leader too, which adds it again only if it is connected.
-        let known = self.peers.values().chain(&self.excluded_by);
-        let known = known.filter(|status| self.is_known(status.replica.server));
-        let relayed = known.flat_map(|status| &status.addresses);
+        let relayed = self
+            .peers
+            .values()
+            .chain(&self.excluded_by)
+            .filter(|status| self.is_known(status.replica.server))
+            .flat_map(|status| &status.addresses);
         let sources = self.source_addresses();
         for (server, addresses) in stated.chain(relayed).chain(&sources) {
             for address in addresses {
@@ -697,7 +725,7 @@ impl Links {
             }
         }
         // A link that works stays open even if its address is no longer known.
-        (self.diallers)
+        self.diallers
             .retain(|server, dialler| all.contains_key(server) || dialler.link.is_some());
         for server in &self.excluded {
             if let Some(former) = self.former.get(server) {
@@ -819,9 +847,11 @@ impl Links {
     }
 
     fn ids(&self, is_wanted: impl Fn(LinkId, &Link) -> bool) -> Vec<LinkId> {
-        let links = self.links.iter();
-        let wanted = links.filter(|(id, link)| is_wanted(**id, link));
-        wanted.map(|(id, _)| *id).collect()
+        self.links
+            .iter()
+            .filter(|(id, link)| is_wanted(**id, link))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     pub fn close(&mut self, link: LinkId, now: Mono, out: &mut Vec<ZabOutput>) {

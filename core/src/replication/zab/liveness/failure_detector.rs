@@ -107,7 +107,10 @@ impl FailureDetector {
     /// For how long the next heartbeat has been due, without the pauses of this server. Returns
     /// `None` until the silence has lasted the leader timeout.
     pub fn overdue_ns(&self, now: Mono) -> Option<u64> {
-        let silence = self.silence.as_ref().filter(|it| self.late_at(it) <= now)?;
+        let silence = self
+            .silence
+            .as_ref()
+            .filter(|silence| self.late_at(silence) <= now)?;
         Some(self.length_ns(silence, now).saturating_sub(self.ping_ns))
     }
 
@@ -172,7 +175,9 @@ impl FailureDetector {
     /// Like [`FailureDetector::stop`], for a learner that leaves `leader`. `is_deposed` is true if the
     /// other voters leave it too.
     pub fn abandon(&mut self, leader: ProcessId, is_deposed: bool, now: Mono) {
-        if let Some(silence) = self.silence.filter(|_| self.contact != Contact::Live) {
+        if let Some(silence) = self.silence
+            && self.contact != Contact::Live
+        {
             self.abandoned = Some(AbandonedLeader {
                 process: leader,
                 silent_since: Mono(now.0 - self.length_ns(&silence, now)),

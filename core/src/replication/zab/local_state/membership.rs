@@ -122,7 +122,8 @@ impl LocalState {
 
     /// True if `zoo.cfg` is a known file, so that this server uses the addresses in its log.
     pub fn trusts_addresses(&self) -> bool {
-        (self.configuration()).is_some_and(|last| self.config.file.trusts(last))
+        self.configuration()
+            .is_some_and(|last| self.config.file.trusts(last))
     }
 
     pub fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
@@ -135,7 +136,9 @@ impl LocalState {
         // that lists itself with a wildcard address has only its peers' addresses to compare. If
         // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
         // check.
-        let is_member = (self.configuration()).is_some_and(|last| last.member(self.me()).is_some());
+        let is_member = self
+            .configuration()
+            .is_some_and(|last| last.member(self.me()).is_some());
         self.links.checks_deployment =
             !(is_member && self.trusts_addresses() && self.config.file.has_wildcard_line());
         self.configure_removals();
@@ -144,32 +147,47 @@ impl LocalState {
     pub(super) fn configure_removals(&mut self) {
         let file = &self.config.file;
         let last = self.configuration();
-        let members = last.into_iter().flat_map(Configuration::sides).flatten();
-        let members: BTreeSet<ServerId> = members.map(|(id, _)| *id).collect();
-        let removed = self.history.committed_configuration().into_iter();
-        let removed = removed.flat_map(|committed| &committed.removed);
-        let removed = removed.filter(|former| !members.contains(&former.server));
+        let members: BTreeSet<ServerId> = last
+            .into_iter()
+            .flat_map(Configuration::sides)
+            .flatten()
+            .map(|(id, _)| *id)
+            .collect();
+        let mut removed: Vec<_> = self
+            .history
+            .committed_configuration()
+            .into_iter()
+            .flat_map(|committed| &committed.removed)
+            .filter(|former| !members.contains(&former.server))
+            .collect();
         // A removed server misses the return of other servers, so it excludes none.
-        let is_member = removed.clone().all(|former| former.server != self.me());
-        let removed = removed.filter(|_| is_member);
-        let former = removed.clone().filter(|_| file.identifies_peers);
-        let former = former.filter_map(|former| {
-            let name = former.line.as_ref()?.name();
-            Some((former.server, vec![name.into()]))
-        });
-        let former: Addresses = former.collect();
+        if removed.iter().any(|former| former.server == self.me()) {
+            removed.clear();
+        }
+        let mut addresses = Addresses::new();
+        for former in &removed {
+            if file.identifies_peers
+                && let Some(line) = &former.line
+            {
+                addresses.insert(former.server, vec![line.name().into()]);
+            }
+        }
         let is_file_desired =
             !file.reconfig_enabled || last.is_some_and(|last| self.waits_for_listed_voters(last));
-        let desired = file.members().0.keys().filter(|_| is_file_desired);
+        let desired = if is_file_desired {
+            file.members().0.keys().copied().collect()
+        } else {
+            BTreeSet::new()
+        };
         self.links.removals = Removals {
             configuration: last.map_or(Zxid::ZERO, |last| last.zxid),
-            removed: removed.map(|former| former.server).collect(),
+            removed: removed.iter().map(|former| former.server).collect(),
             members,
-            desired: desired.copied().collect(),
+            desired,
             reconfig_enabled: file.reconfig_enabled,
             identifies_peers: file.identifies_peers,
         };
-        self.links.former = former;
+        self.links.former = addresses;
         self.is_changed = true;
     }
 

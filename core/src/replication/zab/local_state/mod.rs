@@ -107,7 +107,8 @@ impl LocalState {
     /// The feature level of the last configuration in the log, committed or not. A server can
     /// follow this one only if its release supports that level.
     pub(super) fn level(&self) -> FeatureLevel {
-        (self.configuration()).map_or(FeatureLevel::FIRST, |last| last.level)
+        self.configuration()
+            .map_or(FeatureLevel::FIRST, |last| last.level)
     }
 
     /// The configuration of a leader, which always has one.
@@ -121,7 +122,7 @@ impl LocalState {
             && self
                 .history
                 .configurations()
-                .all(|it| it.is_sole_voter(self.replica))
+                .all(|configuration| configuration.is_sole_voter(self.replica))
     }
 
     /// True if `other` is a voter, and forms a quorum with this replica in the delivered configuration
@@ -136,7 +137,8 @@ impl LocalState {
 
     /// True if this replica counts in the last configuration.
     pub(super) fn is_voter(&self) -> bool {
-        (self.configuration()).is_some_and(|last| last.is_voter(self.replica))
+        self.configuration()
+            .is_some_and(|last| last.is_voter(self.replica))
     }
 
     /// True if this replica is a voter in the last delivered configuration. In a joint
@@ -155,7 +157,7 @@ impl LocalState {
         configurations.next().is_some_and(|last| {
             let was_voter = configurations
                 .next()
-                .is_some_and(|c| c.is_voter(self.replica));
+                .is_some_and(|previous| previous.is_voter(self.replica));
             last.is_voter(self.replica) || was_voter && last.zxid > self.history.committed()
         })
     }
@@ -244,8 +246,10 @@ impl LocalState {
     /// The origin of this empty server's imported data. It is zero if corruption has destroyed that
     /// data.
     pub(super) fn origin(&self) -> Option<Origin> {
-        let origin = self.config.origin.as_ref();
-        let mut origin = origin.filter(|_| self.ensemble().is_none())?.clone();
+        if self.ensemble().is_some() {
+            return None;
+        }
+        let mut origin = self.config.origin.clone()?;
         if self.history.last() == Zxid::ZERO {
             origin.position = Position::default();
         }

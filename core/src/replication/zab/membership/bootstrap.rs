@@ -49,8 +49,10 @@ impl InitialVoter {
     /// The latest zxid for which both voters have a checksum, if both imports are complete.
     fn last_comparable(&self, other: &InitialVoter) -> Option<Zxid> {
         self.complete().and(other.complete())?;
-        let mut zxids = self.checksums.keys().copied();
-        zxids.rfind(|zxid| other.checksums.contains_key(zxid))
+        self.checksums
+            .keys()
+            .copied()
+            .rfind(|zxid| other.checksums.contains_key(zxid))
     }
 }
 
@@ -59,19 +61,28 @@ impl InitialVoter {
 fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
     let excluding = local.links.excluded_by.iter().map(|status| &**status);
-    let peers = local.links.peers().chain(excluding);
-    peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
+    local
+        .links
+        .peers()
+        .chain(excluding)
+        .filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
 }
 
 /// The ensemble that an empty server may join. This is the ensemble that lists the server as a
 /// member or, if none does, the only ensemble that the server can reach.
 pub fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
-    let claiming = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
-    let mut ensembles: BTreeSet<_> = claiming.filter_map(|peer| peer.ensemble).collect();
+    let mut ensembles: BTreeSet<_> = peers_with_data(local)
+        .filter(|peer| peer.members.contains(&local.me()))
+        .filter_map(|peer| peer.ensemble)
+        .collect();
     if ensembles.is_empty() && local.links.has_tried_all() {
         ensembles.extend(peers_with_data(local).filter_map(|peer| peer.ensemble));
     }
-    ensembles.first().copied().filter(|_| ensembles.len() == 1)
+    if ensembles.len() == 1 {
+        ensembles.pop_first()
+    } else {
+        None
+    }
 }
 
 /// The time until which an empty server that lists no other voter delays its bootstrap. The server
@@ -97,8 +108,10 @@ pub fn remember_members(local: &mut LocalState) {
     if local.ensemble().is_some() {
         return;
     }
-    let members = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
-    let members: Vec<ServerId> = members.map(|peer| peer.replica.server).collect();
+    let members: Vec<ServerId> = peers_with_data(local)
+        .filter(|peer| peer.members.contains(&local.me()))
+        .map(|peer| peer.replica.server)
+        .collect();
     local.membership.update_known_members(members, &local.links);
 }
 
@@ -110,8 +123,12 @@ pub fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>
     if !local.links.excluded_by.is_empty() {
         return Err(Problem::Removed);
     }
-    let with_data = local.links.peers().filter(|peer| peer.ensemble.is_some());
-    let with_data: Vec<ServerId> = with_data.map(|peer| peer.replica.server).collect();
+    let with_data: Vec<ServerId> = local
+        .links
+        .peers()
+        .filter(|peer| peer.ensemble.is_some())
+        .map(|peer| peer.replica.server)
+        .collect();
     if !with_data.is_empty() {
         let ensembles = peers_with_data(local).map(|peer| peer.ensemble);
         return Err(match ensembles.collect::<BTreeSet<_>>().len() {
@@ -235,8 +252,8 @@ fn check_agreement(voters: &[InitialVoter]) -> Result<(), Problem> {
         .filter(|(origin, _)| !is_incomplete(*origin));
     let has_majority = 2 * complete.clone().count() > voters.len();
     let candidates = imports.filter(|(origin, _)| !has_majority || !is_incomplete(*origin));
-    match candidates.max_by_key(|(it, _)| (it.last, it.current)) {
-        Some((longest, server)) if complete.any(|(it, _)| it.current > longest.current) => {
+    match candidates.max_by_key(|(origin, _)| (origin.last, origin.current)) {
+        Some((longest, server)) if complete.any(|(origin, _)| origin.current > longest.current) => {
             Err(Problem::ImportsAmbiguous(server))
         }
         Some(_) | None => Ok(()),
@@ -254,7 +271,8 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
     let Some(chosen) = voters.iter().find(|voter| Some(voter.replica) == chosen) else {
         return Ok(());
     };
-    let (equal, differing): (Vec<_>, Vec<_>) = (voters.iter())
+    let (equal, differing): (Vec<_>, Vec<_>) = voters
+        .iter()
         .filter_map(|voter| Some((voter, voter.last_comparable(chosen)?)))
         .partition(|(voter, zxid)| voter.checksums[zxid] == chosen.checksums[zxid]);
     let Some(disputed) = differing.iter().map(|(_, zxid)| *zxid).max() else {
@@ -262,7 +280,9 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
     };
     // A voter whose matching checksum precedes the disputed zxid does not confirm the chosen
     // import, because the imports may have diverged after that checksum.
-    let confirming = (equal.iter()).filter(|(voter, zxid)| !voter.is_manual && *zxid >= disputed);
+    let confirming = equal
+        .iter()
+        .filter(|(voter, zxid)| !voter.is_manual && *zxid >= disputed);
     if 2 * confirming.count() > voters.len() {
         return Ok(());
     }
@@ -280,8 +300,11 @@ fn check_content(voters: &[InitialVoter]) -> Result<(), Problem> {
 /// every voter has a complete import.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
-        let wanted = voters.iter().filter(|voter| is_wanted(voter));
-        wanted.map(|voter| voter.replica.server).collect()
+        voters
+            .iter()
+            .filter(|voter| is_wanted(voter))
+            .map(|voter| voter.replica.server)
+            .collect()
     };
     let without_files = ids(|voter| voter.origin.is_none());
     // A sole voter may use an incomplete import, because no other copy exists and the operator has
@@ -306,8 +329,9 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
 /// The highest feature level that all initial members are known to support. Bootstrap does not wait
 /// for observers, and one that is absent may have any release.
 fn initial_level(local: &LocalState, members: &MemberEntries) -> FeatureLevel {
-    let others = members.keys().filter(|server| **server != local.me());
-    others
+    members
+        .keys()
+        .filter(|server| **server != local.me())
         .map(|server| local.links.peer(*server))
         .map(|peer| peer.map_or(FeatureLevel::FIRST, |peer| peer.level_max))
         .fold(local.config.level_max, FeatureLevel::min)
@@ -334,7 +358,8 @@ pub fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>)
         ..MemberEntry::default()
     };
     let observers = local.config.file.roles().observers.into_iter();
-    let members = (voters.iter())
+    let members = voters
+        .iter()
         .map(|voter| (voter.server, member(false, Some(voter.incarnation))))
         .chain(observers.map(|observer| (observer, member(true, None))));
     let last = local.history.last();

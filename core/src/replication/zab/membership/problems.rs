@@ -68,8 +68,10 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     } else if local.is_file_outdated() {
         problems.push(Problem::FileOutdated);
     }
-    let members = configuration.members.iter();
-    let unknown = members.filter(|(id, member)| member.line.is_none() && **id != local.me());
+    let unknown = configuration
+        .members
+        .iter()
+        .filter(|(id, member)| member.line.is_none() && **id != local.me());
     problems.extend(some_of(unknown.map(|(id, _)| *id)).map(Problem::AddressUnknown));
     if role == Role::Looking && problems.iter().all(is_about_files) {
         problems.extend(missing_votes(local, configuration));
@@ -107,8 +109,10 @@ fn missing_votes(local: &LocalState, configuration: &Configuration) -> Option<Pr
         let peer = local.peer(voter);
         voter == local.replica() || peer.is_some_and(|peer| peer.state != PeerState::Unavailable)
     };
-    let members = configuration.sides().flatten();
-    let voters = members.filter_map(|(server, member)| member.incarnation.map(|_| *server));
+    let voters = configuration
+        .sides()
+        .flatten()
+        .filter_map(|(server, member)| member.incarnation.map(|_| *server));
     let counts = |replica| configuration.is_voter(replica) && is_present(replica);
     let absent = voters.filter(|server| !replica_of(*server).is_some_and(counts));
     if !configuration.is_quorum(|voter| !is_lost(voter)) {

@@ -15,9 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 type Files<'a> = BTreeMap<ServerId, &'a Members>;
 
 fn files<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> Files<'a> {
-    let peers = synced.iter().filter_map(|replica| local.peer(*replica));
-    let peers = peers.map(|peer| (peer.replica.server, &peer.file));
-    peers
+    synced
+        .iter()
+        .filter_map(|replica| local.peer(*replica))
+        .map(|peer| (peer.replica.server, &peer.file))
         .chain([(local.me(), local.config.file.members())])
         .collect()
 }
@@ -104,9 +105,16 @@ pub fn refresh_addresses(
     }
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, member) in sides.flatten() {
-        let stored = member.line.as_ref().filter(|_| has_own_addresses);
-        let chosen = stored.filter(|_| local.config.file.reconfig_enabled);
-        let chosen = chosen.or_else(|| listed_line(server, local.me(), stored, &files));
+        let stored = if has_own_addresses {
+            member.line.as_ref()
+        } else {
+            None
+        };
+        let chosen = if stored.is_some() && local.config.file.reconfig_enabled {
+            stored
+        } else {
+            listed_line(server, local.me(), stored, &files)
+        };
         let line = chosen.cloned().map(|mut line| {
             line.observes = member.observes;
             line.inherit_client_addresses(files.get(&server).and_then(|own| own.0.get(&server)));
@@ -136,7 +144,8 @@ fn listed_line<'a>(
     };
     let mut others = files.keys().filter_map(line_in);
     let is_confirmed = |stored: &&Member| others.clone().any(|line| line.name() == stored.name());
-    (line_in(&leader).or_else(|| line_in(&server)))
+    line_in(&leader)
+        .or_else(|| line_in(&server))
         .or(stored.filter(is_confirmed))
         .or_else(|| others.next())
         .or(stored)

@@ -114,9 +114,9 @@ pub fn must_rejoin(local: &LocalState) -> bool {
 pub fn is_admitted(local: &LocalState, configuration: Option<&Configuration>) -> bool {
     let incarnation = Some(local.replica().incarnation);
     configuration.is_some_and(|configuration| {
-        let mut entries = configuration
+        configuration
             .sides()
-            .filter_map(|side| side.get(&local.me()));
-        entries.all(|entry| entry.observes || entry.incarnation == incarnation)
+            .filter_map(|side| side.get(&local.me()))
+            .all(|entry| entry.observes || entry.incarnation == incarnation)
     })
 }

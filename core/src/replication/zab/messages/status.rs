@@ -141,7 +141,7 @@ pub struct Status {
 /// Shows the fields that decide an election.
 impl fmt::Debug for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (f.debug_struct("Status"))
+        f.debug_struct("Status")
             .field("process", &self.process)
             .field("replica", &self.replica)
             .field("ensemble", &self.ensemble)
@@ -155,7 +155,9 @@ impl Status {
     /// True if the sender and a server of `ensemble` both have data, but belong to different
     /// ensembles.
     pub fn is_outside_of(&self, ensemble: Option<EnsembleId>) -> bool {
-        (self.ensemble.zip(ensemble)).is_some_and(|(theirs, ours)| theirs != ours)
+        self.ensemble
+            .zip(ensemble)
+            .is_some_and(|(theirs, ours)| theirs != ours)
     }
 
     /// The replica that the sender votes for.

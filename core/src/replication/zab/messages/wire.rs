@@ -394,9 +394,9 @@ mod tests {
                     history
                 }),
             prop::collection::vec((zxid.clone(), bytes.clone()), 0..4).prop_map(|entries| {
-                let entries = entries.into_iter();
                 Message::Propose(
                     entries
+                        .into_iter()
                         .map(|(zxid, payload)| Entry { zxid, payload })
                         .collect(),
                 )

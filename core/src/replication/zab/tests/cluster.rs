@@ -257,8 +257,9 @@ impl TestCluster {
     /// configuration and in every later one.
     pub fn has_quorum(&self, counts: impl Fn(ServerId) -> bool) -> bool {
         let counts = |voter: ReplicaId| counts(voter.server) && self.is_intact(voter);
-        let mut deciding = self.invariants.deciding_configurations();
-        deciding.all(|configuration| configuration.is_quorum(counts))
+        self.invariants
+            .deciding_configurations()
+            .all(|configuration| configuration.is_quorum(counts))
     }
 
     /// Crashes a server. Of its writes in flight, the first `kept` log operations and the first
@@ -299,8 +300,11 @@ impl TestCluster {
     }
 
     fn ends_at(&self, id: ServerId) -> Vec<(ServerId, LinkId)> {
-        let ends = self.servers[&id].ends.values();
-        ends.filter_map(|end| Some((end.peer, end.far?))).collect()
+        self.servers[&id]
+            .ends
+            .values()
+            .filter_map(|end| Some((end.peer, end.far?)))
+            .collect()
     }
 
     /// Notifies the other side, after all messages in flight, that the link has ended.
@@ -744,13 +748,16 @@ impl TestCluster {
 
 /// The zxid of a configuration and its voting replicas, the incoming ones first.
 fn voters_text(configuration: &Configuration) -> String {
-    let sides = configuration.sides().map(|members| {
-        let voters = members.iter();
-        let voters =
-            voters.filter_map(|(id, member)| Some(format!("s{id}/{}", member.incarnation?)));
-        voters.collect::<Vec<_>>().join(" ")
-    });
-    let sides = sides.collect::<Vec<_>>().join(" joint with ");
+    let sides = configuration
+        .sides()
+        .map(|members| {
+            let voters = members.iter();
+            let voters =
+                voters.filter_map(|(id, member)| Some(format!("s{id}/{}", member.incarnation?)));
+            voters.collect::<Vec<_>>().join(" ")
+        })
+        .collect::<Vec<_>>()
+        .join(" joint with ");
     format!("{:?}: {sides}", configuration.zxid)
 }
 

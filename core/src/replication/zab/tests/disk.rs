@@ -106,8 +106,10 @@ impl Disk {
 
 /// The last configuration among the entries.
 pub fn configuration_of(entries: &[Entry]) -> Option<Arc<Configuration>> {
-    let mut entries = entries.iter().rev();
-    entries.find_map(|entry| entry.configuration().expect("it parses"))
+    entries
+        .iter()
+        .rev()
+        .find_map(|entry| entry.configuration().expect("it parses"))
 }
 
 pub fn lineage_of(state: &[Entry]) -> Lineage {

@@ -106,7 +106,11 @@ impl State {
             if self.proposals > 0 && matches!(zab.role(), Role::Leading { .. }) {
                 requests.push(Step::Propose(*id));
             }
-            if (self.request.iter()).any(|roles| self.cluster.draft(*id, roles).is_some()) {
+            if self
+                .request
+                .iter()
+                .any(|roles| self.cluster.draft(*id, roles).is_some())
+            {
                 requests.push(Step::Reconfigure(*id));
             }
         }
@@ -118,9 +122,13 @@ impl State {
     }
 
     fn steps_when_idle(&self) -> Vec<Step> {
-        let servers = self.cluster.servers.iter();
-        let down = servers.filter(|(_, server)| server.zab.is_none());
-        let mut steps: Vec<Step> = down.map(|(id, _)| Step::Start(*id)).collect();
+        let mut steps: Vec<Step> = self
+            .cluster
+            .servers
+            .iter()
+            .filter(|(_, server)| server.zab.is_none())
+            .map(|(id, _)| Step::Start(*id))
+            .collect();
         let has_quorum = if !self.cluster.invariants.is_bootstrapped() {
             // Bootstrap needs every voter.
             steps.is_empty()

@@ -29,8 +29,11 @@ fn write(cluster: &mut TestCluster, entries: usize) -> usize {
         assert!(zxid.is_some());
         cluster.run_until_idle();
     }
-    let zab = cluster.servers[&leader].zab.as_ref();
-    zab.expect("the leader runs").history_len()
+    cluster.servers[&leader]
+        .zab
+        .as_ref()
+        .expect("the leader runs")
+        .history_len()
 }
 
 #[test]
@@ -43,7 +46,9 @@ fn a_follower_or_former_leader_that_missed_12_mib_needs_no_snapshot() {
             cluster.leave_half_open(away);
         }
         cluster.crash(away, 0, 0);
-        cluster.run_until(2_000, "a majority serves", |it| it.leader().is_some());
+        cluster.run_until(2_000, "a majority serves", |cluster| {
+            cluster.leader().is_some()
+        });
         write(&mut cluster, 10);
         cluster.wait(10_000);
         assert!(write(&mut cluster, 2) >= 12);

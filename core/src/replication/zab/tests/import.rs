@@ -48,13 +48,21 @@ pub fn takeover(origins: [Option<OldPosition>; 3], expected: ServerId) -> TestCl
 }
 
 fn must_serve(mut cluster: TestCluster) {
-    let disks = cluster.servers.values().map(|server| &server.disk);
-    let highest = disks.map(Disk::durable_last).max();
+    let highest = cluster
+        .servers
+        .values()
+        .map(|server| &server.disk)
+        .map(Disk::durable_last)
+        .max();
     cluster.start_all();
     cluster.run_until(5_000, "all serve", TestCluster::is_serving);
     cluster.commit_everywhere(100);
-    let mut servers = cluster.servers.values();
-    assert!(servers.all(|server| Some(last_of(&server.state)) > highest));
+    assert!(
+        cluster
+            .servers
+            .values()
+            .all(|server| Some(last_of(&server.state)) > highest)
+    );
 }
 
 #[test]
@@ -130,8 +138,13 @@ fn a_higher_current_epoch_beats_a_longer_log_only_if_a_majority_has_it() {
 /// Marks the imports of these servers as manual.
 fn mark_manual(mut cluster: TestCluster, ids: &[u16]) -> TestCluster {
     for id in ids {
-        let origin = cluster.server(ServerId(*id)).disk.origin.as_mut();
-        origin.expect("the server has an import").is_manual = true;
+        cluster
+            .server(ServerId(*id))
+            .disk
+            .origin
+            .as_mut()
+            .expect("the server has an import")
+            .is_manual = true;
     }
     cluster
 }
@@ -177,9 +190,16 @@ fn with_checksums(checksums: [&str; 3]) -> TestCluster {
     let origins = checksums.map(|letters| Some((1, 1, letters.len() as u32)));
     let mut cluster = takeover(origins, ServerId(3));
     for (id, letters) in cluster.ids().into_iter().zip(checksums) {
-        let known = (1..).zip(letters.bytes()).filter(|(_, it)| *it != b' ');
-        let origin = cluster.server(id).disk.origin.as_mut();
-        origin.expect("the server has an import").checksums = known
+        let known = (1..)
+            .zip(letters.bytes())
+            .filter(|(_, letter)| *letter != b' ');
+        cluster
+            .server(id)
+            .disk
+            .origin
+            .as_mut()
+            .expect("the server has an import")
+            .checksums = known
             .map(|(counter, letter)| (Zxid::new(Epoch(1), counter), letter.into()))
             .collect();
     }
@@ -204,7 +224,12 @@ fn with_conflicting_checksums_an_import_wins_only_if_a_majority_confirms_it() {
         cluster.wait(5_000);
         assert_eq!(cluster.leader(), None, "{checksums:?}");
         let line = format!("s1 reports ImportsDiffer {{ chosen: s3, differing: {differing},");
-        let mut transcript = cluster.transcript.iter();
-        assert!(transcript.any(|it| it.starts_with(&line)), "{line}");
+        assert!(
+            cluster
+                .transcript
+                .iter()
+                .any(|recorded| recorded.starts_with(&line)),
+            "{line}"
+        );
     }
 }

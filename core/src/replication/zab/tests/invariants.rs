@@ -111,15 +111,24 @@ impl InvariantChecker {
 
     /// The last delivered configuration and all later ones.
     pub fn deciding_configurations(&self) -> impl Iterator<Item = &Arc<Configuration>> {
-        let mut delivered = self.order.iter().rev().map(|(zxid, _)| *zxid);
-        let last = delivered.find(|zxid| self.configurations.contains_key(zxid));
-        let deciding = self.configurations.range(last.unwrap_or_default()..);
-        deciding.map(|(_, configuration)| configuration)
+        let last = self
+            .order
+            .iter()
+            .rev()
+            .map(|(zxid, _)| *zxid)
+            .find(|zxid| self.configurations.contains_key(zxid));
+        self.configurations
+            .range(last.unwrap_or_default()..)
+            .map(|(_, configuration)| configuration)
     }
 
     pub fn check_configuration(&self, id: ServerId, server: &Server) {
         // Zab adopts a snapshot's configuration only when the snapshot is durable.
-        let is_installing = (server.disk.ops.iter()).any(|op| matches!(op, LogOp::Install(_)));
+        let is_installing = server
+            .disk
+            .ops
+            .iter()
+            .any(|op| matches!(op, LogOp::Install(_)));
         if let Some(zab) = &server.zab
             && !is_installing
             && !server.disk.imported
@@ -143,13 +152,14 @@ impl InvariantChecker {
             }
             ZabOutput::Log(LogCommand::Append(entry)) => {
                 let configuration = entry.configuration().expect("it parses");
-                (self.configurations).extend(configuration.map(|parsed| (entry.zxid, parsed)));
+                self.configurations
+                    .extend(configuration.map(|parsed| (entry.zxid, parsed)));
             }
             ZabOutput::Log(LogCommand::Truncate { after }) => {
-                let mut truncated = summaries(&server.disk.log)
+                let lost = summaries(&server.disk.log)
                     .into_iter()
-                    .filter(|(zxid, _)| zxid > after);
-                let lost = truncated.find(|summary| self.order.contains(summary));
+                    .filter(|(zxid, _)| zxid > after)
+                    .find(|summary| self.order.contains(summary));
                 assert_eq!(lost, None, "s{id} truncates a delivered entry");
             }
             ZabOutput::Store(StoreCommand::SaveEpochs(record))
@@ -192,13 +202,17 @@ impl InvariantChecker {
         all: &Servers,
         holds: impl Fn(&Disk) -> bool,
     ) -> bool {
-        let present = all.iter().map(|(id, server)| (*id, &server.disk));
-        let disks = present.chain(self.former_disks.iter().map(|(id, disk)| (*id, disk)));
-        let holders = disks.filter(|(_, disk)| holds(disk));
-        let holders: Vec<_> = holders.map(|(id, disk)| (id, disk.incarnation())).collect();
+        let holders: Vec<_> = all
+            .iter()
+            .map(|(id, server)| (*id, &server.disk))
+            .chain(self.former_disks.iter().map(|(id, disk)| (*id, disk)))
+            .filter(|(_, disk)| holds(disk))
+            .map(|(id, disk)| (id, disk.incarnation()))
+            .collect();
         configuration.sides().all(|members| {
-            let voters = members.iter().map(|(id, member)| (*id, member.incarnation));
-            let voters: Vec<_> = voters
+            let voters: Vec<_> = members
+                .iter()
+                .map(|(id, member)| (*id, member.incarnation))
                 .filter(|(_, incarnation)| incarnation.is_some())
                 .collect();
             voters
@@ -213,8 +227,11 @@ impl InvariantChecker {
     /// zxid suffices, and so does a quorum of any later configuration.
     fn check_commit(&self, entry: &Entry, server: &Server, all: &Servers) {
         let zxid = entry.zxid;
-        let before =
-            configuration_of(&server.state).filter(|_| !self.configurations.contains_key(&zxid));
+        let before = if self.configurations.contains_key(&zxid) {
+            None
+        } else {
+            configuration_of(&server.state)
+        };
         let later = self.configurations.range(zxid..).map(|(_, later)| later);
         let is_held = |by: &Arc<Configuration>| self.is_quorum(by, all, |disk| disk.holds(zxid));
         assert!(

@@ -96,8 +96,10 @@ fn a_follower_leaves_a_leader_that_cannot_commit_only_if_another_quorum_exists()
             cluster.config.leader_timeout_ms(),
             "it is not ready",
             |cluster| {
-                let old = cluster.servers[&leader].zab.as_ref();
-                !old.expect("it is running")
+                !cluster.servers[&leader]
+                    .zab
+                    .as_ref()
+                    .expect("it is running")
                     .has_quorum_contact(cluster.clock())
             },
         );
@@ -537,7 +539,8 @@ fn election_links_outlast_a_round_trip_of_many_short_ticks() {
     cluster.start_all();
     cluster.run_until(2_000, "all servers serve", TestCluster::is_serving);
     cluster.wait(200);
-    let links = |it: &TestCluster| Vec::from_iter(it.servers[&ServerId(1)].ends.keys().copied());
+    let links =
+        |cluster: &TestCluster| Vec::from_iter(cluster.servers[&ServerId(1)].ends.keys().copied());
     let before = links(&cluster);
     cluster.is_blocked = |end| end.kind == LinkKind::Election;
     cluster.wait(200);

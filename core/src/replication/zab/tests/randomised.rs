@@ -280,17 +280,17 @@ impl RandomRun {
     /// Corrupts the disk of a stopped server, provided that the other replicas are a quorum.
     fn corrupt_disk(&mut self, id: ServerId) {
         // Do nothing if a leader that has not noticed the crash could still admit this replica.
-        let mut leaders = self
+        let is_awaited = self
             .cluster
             .servers
             .values()
-            .filter(|server| server.serving);
-        let is_awaited = leaders.any(|leader| {
-            let last = leader.zab.as_ref().and_then(|zab| zab.configuration());
-            let member = last.and_then(|last| last.member(id));
-            leader.synced.contains_key(&id)
-                && member.is_some_and(|member| !member.observes && member.incarnation.is_none())
-        });
+            .filter(|server| server.serving)
+            .any(|leader| {
+                let last = leader.zab.as_ref().and_then(|zab| zab.configuration());
+                let member = last.and_then(|last| last.member(id));
+                leader.synced.contains_key(&id)
+                    && member.is_some_and(|member| !member.observes && member.incarnation.is_none())
+            });
         if self.cluster.invariants.order.is_empty()
             || is_awaited
             || !self.cluster.has_quorum(|other| other != id)

@@ -101,8 +101,9 @@ fn a_removed_empty_server_does_not_adopt_the_data_of_a_standalone_server() {
     };
     cluster.start(FOUR);
     cluster.wait(2_000);
-    let mut ends = cluster.servers[&FOUR].ends.iter();
-    let (&link, _) = ends
+    let (&link, _) = cluster.servers[&FOUR]
+        .ends
+        .iter()
         .find(|(_, end)| end.peer == ONE)
         .expect("it has a link");
     let message = Message::Status(stray.into());
@@ -442,7 +443,7 @@ fn an_empty_server_ignores_addresses_of_other_peers_sent_by_a_removed_server() {
     cluster.files.insert(ONE, Members::numbered(3, 0));
     cluster.start(ONE);
     forged.ensemble = Some(EnsembleId::new(99));
-    (forged.addresses).insert(ServerId(9), vec!["four:1".into()]);
+    forged.addresses.insert(ServerId(9), vec!["four:1".into()]);
     let status = link_from_four(0, LinkKind::Election, Message::Status(forged.into()));
     let (_, out) = try_inputs(&cluster, ONE, status.into());
     let learns = |server| {
@@ -614,7 +615,11 @@ fn a_removed_server_finds_a_leader_that_its_file_does_not_list() {
     let mut cluster = four_voters(false);
     reconfigure(&mut cluster, &[2, 3, 4]);
     restart_with(&mut cluster, &[1], &[1, 2]);
-    let mut ends = cluster.servers[&ONE].ends.iter();
-    assert!(ends.any(|(link, end)| link.is_dialled() && end.peer == FOUR));
+    assert!(
+        cluster.servers[&ONE]
+            .ends
+            .iter()
+            .any(|(link, end)| link.is_dialled() && end.peer == FOUR)
+    );
     assert_excluded(&mut cluster, ONE);
 }

@@ -12,11 +12,13 @@ const LEADS: PeerState = PeerState::Leading { epoch: Epoch(1) };
 
 /// Completes the dial to `peer` that is in `out`.
 fn connect(zab: &mut Zab, peer: ServerId, now: Now, out: &mut Vec<ZabOutput>) -> LinkId {
-    let link = out.iter().find_map(|output| match output {
-        ZabOutput::Out(Output::Dial { link, to, .. }) if *to == peer => Some(*link),
-        _ => None,
-    });
-    let link = link.expect("it dials");
+    let link = out
+        .iter()
+        .find_map(|output| match output {
+            ZabOutput::Out(Output::Dial { link, to, .. }) if *to == peer => Some(*link),
+            _ => None,
+        })
+        .expect("it dials");
     let up = ZabInput::LinkUp {
         link,
         peer,
@@ -33,10 +35,12 @@ fn assert_repairs_after(statuses_sent: &[(u64, PeerState)]) {
     let mut cluster = TestCluster::new(3, 0);
     cluster.start_all();
     cluster.wait(1_000);
-    let running = cluster.servers.values().filter_map(|it| it.zab.as_ref());
-    let mut statuses = running.map(Zab::status);
-    let mut leading = statuses
-        .find(|it| it.state.is_leader())
+    let mut leading = cluster
+        .servers
+        .values()
+        .filter_map(|server| server.zab.as_ref())
+        .map(Zab::status)
+        .find(|status| status.state.is_leader())
         .expect("a leader")
         .clone();
     let peer = leading.replica.server;

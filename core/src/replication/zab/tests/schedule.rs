@@ -42,8 +42,10 @@ impl TestCluster {
     }
 
     pub fn next_deadline(&self) -> Option<Mono> {
-        let ids = self.servers.keys();
-        ids.filter_map(|id| self.deadline(*id)).min()
+        self.servers
+            .keys()
+            .filter_map(|id| self.deadline(*id))
+            .min()
     }
 
     /// Advances the clock and fires the timers that are due.
@@ -65,8 +67,10 @@ impl TestCluster {
     pub fn commit_everywhere(&mut self, ms: u64) {
         let zxid = self.must_propose(self.leader().expect("there is a leader"));
         self.run_until(ms, "all deliver a new transaction", |cluster| {
-            let mut servers = cluster.servers.iter();
-            servers.all(|(id, s)| cluster.is_removed(*id) || last_of(&s.state) == zxid)
+            cluster
+                .servers
+                .iter()
+                .all(|(id, s)| cluster.is_removed(*id) || last_of(&s.state) == zxid)
         });
         for (id, server) in self.servers.iter().filter(|(id, _)| self.is_removed(**id)) {
             assert!(!server.disk.holds(zxid), "s{id} was removed");
@@ -140,9 +144,12 @@ impl TestCluster {
     /// True when no reconfiguration is in flight and every running voter has been admitted.
     pub fn all_vote(&self) -> bool {
         self.servers.iter().all(|(id, server)| {
-            let Some(zab) = server.zab.as_ref().filter(|_| !self.is_removed(*id)) else {
+            let Some(zab) = &server.zab else {
                 return true;
             };
+            if self.is_removed(*id) {
+                return true;
+            }
             zab.configuration().is_some_and(|last| {
                 let should_vote = last.member(*id).is_some_and(|member| !member.observes);
                 !last.is_joint() && last.zxid <= zab.delivered() && zab.may_vote() == should_vote

@@ -169,8 +169,13 @@ fn a_leader_without_a_quorum_steps_down_once_it_learns_of_a_later_epoch() {
     partition(&mut cluster, &[1, 2, 3], &[5]);
     cluster.is_blocked = |end| end.peer == ServerId(5) && end.kind == LinkKind::Learner;
     cluster.run_until(1_500, "it steps down", |cluster| {
-        let zab = cluster.servers[&ServerId(5)].zab.as_ref();
-        !zab.expect("it runs").status().state.is_leader()
+        !cluster.servers[&ServerId(5)]
+            .zab
+            .as_ref()
+            .expect("it runs")
+            .status()
+            .state
+            .is_leader()
     });
 }
 

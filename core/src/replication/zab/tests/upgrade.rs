@@ -53,8 +53,11 @@ fn restart_as(cluster: &mut TestCluster, id: ServerId, level_max: FeatureLevel) 
 /// The level in the log of each server.
 fn levels(cluster: &TestCluster) -> Vec<u32> {
     let level = |disk: &Disk| configuration_of(&disk.logged()).map_or(0, |last| last.level.0);
-    let servers = cluster.servers.values();
-    servers.map(|server| level(&server.disk)).collect()
+    cluster
+        .servers
+        .values()
+        .map(|server| level(&server.disk))
+        .collect()
 }
 
 fn raise(cluster: &mut TestCluster, id: ServerId, level: FeatureLevel) -> Result<(), RaiseError> {
