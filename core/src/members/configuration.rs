@@ -179,6 +179,8 @@ impl Configuration {
 
     /// The incoming members, then the outgoing members of a joint configuration.
     pub fn sides(&self) -> impl Iterator<Item = &MemberEntries> {
+        // A quorum needs a majority of both sides. The old and the new majority could otherwise be
+        // disjoint, and commit different entries (invariants 4 and 6 of Zab).
         std::iter::once(&self.members).chain(&self.outgoing)
     }
 
@@ -229,6 +231,8 @@ impl Configuration {
     /// each voter's last acknowledged zxid, this is the commit index.
     pub fn quorum_value<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
         let reached = self.sides().map(|members| {
+            // A voter is a server id with an incarnation. An observer, or a server that has lost
+            // its disk, would complete quorums that share no data with earlier ones.
             let mut values: Vec<T> = voters(members).map(&value_of).collect();
             values.sort_unstable();
             values.swap_remove((values.len() - 1) / 2)

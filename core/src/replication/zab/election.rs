@@ -86,6 +86,8 @@ impl Election {
         let (Some(vote), Some(configuration)) = (vote, local.configuration()) else {
             return Transition::None;
         };
+        // Only current statuses count. A remembered or relayed vote could elect a dead server again
+        // and again (ZOOKEEPER-569).
         let agrees = |peer: &Status| peer.vote() == Some(vote);
         if !configuration
             .is_quorum(|voter| voter == local.replica() || local.peer(voter).is_some_and(agrees))
@@ -170,6 +172,8 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
     });
     let own =
         (may_be_candidate && is_candidate(local)).then(|| (local.position(), local.replica()));
+    // All servers need one total order, or their votes never converge. The position comes first,
+    // because discovery rejects a leader that is behind (invariant 4).
     let rank = |&(position, replica): &_| (position, Some(replica) == successor, replica);
     candidates
         .chain(own)

@@ -6,9 +6,45 @@
 //! epoch records, and is notified when they are durable. It is also independent of the service: it
 //! emits committed entries in order, and requests a snapshot when a learner needs one.
 //!
-//! Invariants: an epoch promise, a vote or an acknowledgement is sent only when the data behind it
-//! is durable; entries are delivered in zxid order, each once per process, and only after a quorum
-//! of voters has them and the leader is established; a delivered entry is never truncated.
+//! # Terms
+//!
+//! An *epoch* is Raft's term, and a *zxid* is an epoch with a counter. A *learner* is a follower or an
+//! observer. A *replica* is a server with one *incarnation* of its data, which ends if any is lost. A
+//! *promise* is Raft's vote, whereas a *vote* here is only a hint. A server's *position* is its current
+//! epoch and its last zxid. An epoch is *established* once a quorum has stored it with its leader's log.
+//! An entry is *delivered* once it is committed and handed to the service.
+//!
+//! # Invariants
+//!
+//! The lines that enforce an invariant cite its number.
+//!
+//! 1. A server sends a vote, a promise or an acknowledgement only when the state behind it is durable.
+//! 2. A replica promises each epoch at most once, so each epoch is established at most once.
+//! 3. A replica stores a current epoch only after it durably holds the history that the epoch's leader
+//!    inherited.
+//! 4. The history of an established epoch contains everything that was delivered in earlier epochs.
+//! 5. All servers deliver prefixes of one sequence, and never truncate a delivered transaction.
+//! 6. A server uses the last configuration in its log, whether or not it is committed.
+//!
+//! The others serve invariant 4. An entry that epoch E commits is durable on a quorum whose current epoch
+//! is E (`Leader::try_commit`, `Leader::establish`). A later leader has a promise from one of these voters,
+//! and is not behind it (`Leader::epoch_acked`). So either its current epoch is E too, and its log is at
+//! least as long, or it holds the history of an epoch in between, which has the entry by induction.
+//!
+//! # Modules
+//!
+//! Each row imports only from itself and from the rows above it.
+//!
+//! | modules | content |
+//! |---|---|
+//! | `messages`, `config`, `io`, `step_down` | the vocabulary, and the reasons for which a role ends |
+//! | `links` | the connections to the peers, and their statuses |
+//! | `liveness` | timeouts and heuristics |
+//! | `boot`, `recent_log`, `syncplan`, `history`, `epochs` | **what a server has stored and promised** |
+//! | `local_state` | all state that outlives a role |
+//! | `membership` | bootstrap, reconfiguration and repair |
+//! | `election`, `learner`, `leader` | **the protocol**; start at `leader/sync.rs` |
+//! | `roles` | the dispatch of inputs, and the transitions |
 //!
 //! In ZooKeeper: `QuorumPeer`, `FastLeaderElection`, `Leader`, `Learner`.
 

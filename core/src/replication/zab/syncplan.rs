@@ -27,6 +27,8 @@ pub fn plan(learner: &[Zxid], leader: &[Zxid]) -> SyncPlan {
         return SyncPlan::Snap;
     };
     let ours = ends(leader);
+    // Invariant 5. A zxid within the leader's range may belong to an epoch that the leader has
+    // skipped. A learner that kept it would deliver an entry that no other server has.
     let common = ends(learner)
         .iter()
         .filter_map(|(epoch, theirs)| ours.get(epoch).map(|ours| *ours.min(theirs)))

@@ -73,6 +73,8 @@ impl Leader {
                 self.drop_learner(local, link, now, out);
                 continue;
             }
+            // One cursor sends the inherited history and all later proposals. Separate queues could
+            // lose the entries that are proposed during a synchronisation (ZOOKEEPER-962).
             let mut next = local
                 .history
                 .log()
@@ -92,6 +94,8 @@ impl Leader {
                 learner.record_sent(bytes);
                 local.send(link, Message::Propose(entries), out);
             }
+            // Invariant 3. NewLeader makes the learner store the epoch, so it must follow the whole
+            // history.
             if learner.stage == SyncStage::Syncing && learner.sent >= last {
                 learner.stage = SyncStage::NewLeaderSent;
                 let epoch = self.epoch;
@@ -103,9 +107,12 @@ impl Leader {
 
     /// Commits what is durable on a quorum.
     pub fn try_commit(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        // Invariant 4. Counting copies must not commit inherited entries; see `establish`.
         if self.phase != LeaderPhase::Broadcast {
             return;
         }
+        // Invariants 4 and 6. The quorum is that of the last configuration in the log. With fewer
+        // copies, the next leader could gather its promises without meeting the entry.
         let committed = local
             .expect_configuration()
             .quorum_value(|voter| self.held_by(local, voter));
@@ -196,8 +203,12 @@ impl Leader {
     /// The last zxid that a replica holds durably in this epoch.
     fn held_by(&self, local: &LocalState, replica: ReplicaId) -> Zxid {
         if replica == local.replica() {
+            // Invariant 1. An entry that is only in memory would lose this copy in a crash.
             return local.history.durable();
         }
+        // Invariants 3 and 4. Before AckNewLeader, the learner's position still has an old epoch,
+        // so a log without these entries could outrank it. `acked` ends with its link, so no
+        // acknowledgement to an earlier leader, or from a lost disk, counts.
         let learner = self.learner(replica);
         let learner = learner.filter(|learner| learner.stage >= SyncStage::NewLeaderAcked);
         learner.map_or(Zxid::ZERO, |learner| learner.acked)

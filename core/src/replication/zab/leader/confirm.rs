@@ -14,6 +14,8 @@ use crate::replication::zab::local_state::LocalState;
 impl Leader {
     /// Starts a round of pings; see [`Command::Confirm`](crate::committed_log::Command::Confirm).
     pub fn confirm(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        // Only a ping from after the request proves anything. An earlier pong may come from a voter
+        // that has since promised a later epoch, whose writes `committed` lacks.
         self.round += 1;
         self.confirming.push_back((self.round, self.committed));
         self.count_pongs(local, now, out);

@@ -61,6 +61,8 @@ impl Leader {
             });
             return;
         }
+        // Invariant 2. This quorum overlaps the one that has promised each established epoch, so
+        // the new epoch exceeds them all. The voters would not promise a lower one.
         let epoch = Epoch(highest.0 + 1);
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
@@ -95,10 +97,16 @@ impl Leader {
         let last = learner.history.iter().max().copied().unwrap_or_default();
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
+        // Invariant 4. The voters that promise this epoch overlap every quorum that has committed
+        // an entry, and they acknowledge no earlier leader from now on. If none of them is ahead of
+        // this server, its log therefore has all those entries. Otherwise it would truncate them.
+        // The election does not prove this, because a vote can be stale.
         if is_ahead && !established && local.expect_configuration().is_voter(learner.replica) {
             return Transition::Elect(StepDown::LearnerHasLaterLog);
         }
         learner.stage = SyncStage::EpochAcked;
+        // Invariant 2. A voter that had accepted this epoch before it connected may have promised
+        // it to another leader. Counting it could establish the epoch twice.
         if promised {
             self.promised.insert(learner.replica);
         }
@@ -112,6 +120,8 @@ impl Leader {
     }
 
     pub fn begin_sync(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+        // Invariant 4. Until a quorum has durably promised, an earlier leader can still commit
+        // entries that this server lacks, so it must not truncate any log or raise any position.
         if self.phase != LeaderPhase::ProposingEpoch
             || local.epochs.accepted() != self.epoch
             || !local
@@ -122,6 +132,8 @@ impl Leader {
         }
         self.phase = LeaderPhase::Synchronisation;
         self.watch.begin_phase();
+        // Invariant 3. The log was durable at the election, and nothing is appended before the
+        // epoch is established.
         let inherited = local.history.last();
         local
             .epochs
@@ -145,6 +157,8 @@ impl Leader {
         }
         local.epochs.assert_accepted(self.epoch);
         assert_eq!(learner.stage, SyncStage::EpochAcked);
+        // Invariants 4 and 5. This log has everything that can have been committed, so a learner
+        // loses nothing with the entries after the last common one.
         let plan = syncplan::plan(&learner.history, &local.history.log().history());
         learner.stage = SyncStage::Resetting;
         learner.sent = match plan {
@@ -271,6 +285,9 @@ impl Leader {
             }
             .into(),
         );
+        // Invariant 4. Inherited entries commit only now. That a quorum holds one is not enough,
+        // because a server with a later current epoch could still win without it (figure 8 of the
+        // Raft paper). This quorum has stored the new epoch, which outranks any such server.
         self.committed = self.committed.max(history_last);
         self.deliver(local, out);
         local.is_changed = true;

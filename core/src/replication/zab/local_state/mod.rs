@@ -259,6 +259,8 @@ impl LocalState {
     /// True if this server may vote, lead or follow: it has no write in flight, is neither retired
     /// nor claimed, needs no repair, and is not backing off.
     pub(super) fn is_available(&self) -> bool {
+        // Invariant 1. Every role begins with a durable log and record, so a crash cannot lower the
+        // position that discovery compares. Corrupt files may lack promises and entries.
         !self.epochs.is_unrepaired()
             && !self.is_writing()
             && !self.is_displaced()
