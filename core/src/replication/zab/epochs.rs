@@ -1,7 +1,7 @@
 //! What a server has promised: its epoch record.
 //!
 //! [`Epochs`] enforces the local part of [invariants](super#invariants) 1 to 3. It sees no clock. Its
-//! callers reject a message that would violate an assertion, so that no peer can stop this server.
+//! callers must reject a message that would violate an assertion.
 
 use super::boot::Boot;
 use super::history::History;
@@ -127,8 +127,8 @@ impl Epochs {
         self.durable.accepted
     }
 
-    /// The last epoch whose inherited history is durable. In Raft: the term of the last entry, once a
-    /// leader's initial no-op is logged.
+    /// The last epoch whose inherited history has been durable. A later leader may have truncated its
+    /// uncommitted part. It ranks a log as the last entry's term does in Raft.
     pub fn current(&self) -> Epoch {
         self.durable.current
     }

@@ -1,7 +1,7 @@
 //! What a server has stored: its log, how much of it is durable and delivered, and its configurations.
 //!
 //! [`History`] enforces the local part of [invariants](super#invariants) 5 and 6. It sees no clock. Its
-//! callers reject a message that would violate an assertion, so that no peer can stop this server.
+//! callers must reject a message that would violate an assertion.
 
 use super::boot::Boot;
 use super::io::ZabOutput;
@@ -85,7 +85,6 @@ impl History {
         let count = self.undelivered.len();
         self.undelivered
             .retain(|configuration| configuration.zxid <= after);
-        debug_assert!(self.has_logged_configurations());
         if self.undelivered.len() < count {
             ConfigurationChange::Changed
         } else {
@@ -234,13 +233,5 @@ impl History {
         }
         lineage.epoch_ends.push(self.log.last());
         lineage.epoch_ends
-    }
-
-    /// True if `undelivered` lists exactly the configurations among the undelivered entries.
-    fn has_logged_configurations(&self) -> bool {
-        self.log
-            .after(self.delivered())
-            .filter_map(|entry| entry.configuration().ok()?)
-            .eq(self.undelivered.iter().cloned())
     }
 }

@@ -9,9 +9,10 @@
 //! # Terms
 //!
 //! An *epoch* is Raft's term, and a *zxid* is an epoch with a counter. A *learner* is a follower or an
-//! observer. A *replica* is a server with one *incarnation* of its data, which ends if any is lost. A
-//! *promise* is Raft's vote, whereas a *vote* here is only a hint. A server's *position* is its current
-//! epoch and its last zxid. An epoch is *established* once a quorum has stored it with its leader's log.
+//! observer. A *replica* is a server with one *incarnation* of its data, which ends when recovery detects a
+//! loss. A *vote* is only a hint. The binding step is a *promise*, and unlike in Raft, its receiver compares
+//! the logs. It does so by *position*: a server's current epoch, then its last zxid. An epoch is
+//! *established* once a quorum has stored it with its leader's log.
 //! An entry is *delivered* once it is committed and handed to the service.
 //!
 //! # Invariants
@@ -28,8 +29,16 @@
 //!
 //! The others serve invariant 4. An entry that epoch E commits is durable on a quorum whose current epoch
 //! is E (`Leader::try_commit`, `Leader::establish`). A later leader has a promise from one of these voters,
-//! and is not behind it (`Leader::epoch_acked`). So either its current epoch is E too, and its log is at
-//! least as long, or it holds the history of an epoch in between, which has the entry by induction.
+//! and is not behind it (`Leader::epoch_acked`). So its log either reaches as far in E, or continues with the
+//! history of a leader in between, which has the entry by induction. Likewise, synchronisation never takes
+//! the entry from a voter, even if a crash interrupts it (`syncplan::plan`).
+//!
+//! The quorums of consecutive configurations overlap, and the voters change only once the previous change
+//! is committed (`leader/membership.rs`). A candidate that has missed two changes therefore needs a voter
+//! that has the first one, and finds that voter ahead.
+//!
+//! The argument assumes that peers follow the protocol, that an interrupted truncation or installation keeps
+//! the common prefix (see `log`), and that no disk returns undetected to an earlier state.
 //!
 //! # Modules
 //!

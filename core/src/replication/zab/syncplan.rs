@@ -7,6 +7,8 @@
 //! up to it. The last common zxid is therefore computed, not inferred from lying "between min and
 //! max" (ZOOKEEPER-1154, ZOOKEEPER-2832).
 //!
+//! Imported data comes from no leader, so a server that has only such data reports an empty history.
+//!
 //! In ZooKeeper: `LearnerHandler.syncFollower`.
 
 use crate::base::{Epoch, Zxid};
@@ -42,6 +44,10 @@ pub fn plan(learner: &[Zxid], leader: &[Zxid]) -> SyncPlan {
                 SyncPlan::Trunc { after: point }
             }
         }
+        // Invariant 4. A snapshot replaces the learner's whole log with the leader's delivered
+        // state. That is safe only here, where the common prefix ends before that state. Choosing
+        // it because it is cheaper would destroy acknowledged copies of entries that the leader has
+        // not delivered yet.
         Some(_) | None => SyncPlan::Snap,
     }
 }

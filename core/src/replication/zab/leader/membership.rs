@@ -1,7 +1,9 @@
 //! Decides when an established leader begins to serve, and when it proposes a configuration.
 //!
-//! Invariant: a configuration is drafted only while the previous one is committed, so at most one
-//! reconfiguration is in flight.
+//! Invariant: the voters change only through a joint configuration, and only once the previous change is
+//! committed. Two sources draft configurations: this module, and `service::proposer::reconfig` for clients.
+//! The service orders them, and drops a draft whose predecessor is no longer the last configuration.
+//! `Leader::propose` relies on that.
 
 use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};
