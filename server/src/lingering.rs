@@ -130,7 +130,9 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
         self.chunks += 1;
         closed.served = self.chunks;
         let outgoing = &mut closed.outgoing;
-        (closed.rest).take_if(|rest| !outgoing.append(|out| rest.write_chunk(server, now, out)));
+        closed
+            .rest
+            .take_if(|rest| !outgoing.append(|out| rest.write_chunk(server, now, out)));
         true
     }
 }

@@ -78,7 +78,10 @@ impl<R: Runtime> Port<R> {
     async fn follow(&mut self, runtime: &R, line: &Member) -> io::Result<()> {
         let old = self.listener.local_addr()?;
         // A server without a plaintext port listens only on its TLS port, which does not move.
-        let is_secure = (line.secure_client.as_ref()).is_some_and(|(_, port)| *port == old.port());
+        let is_secure = line
+            .secure_client
+            .as_ref()
+            .is_some_and(|(_, port)| *port == old.port());
         let new = match (self.kind, &line.client) {
             (PortKind::Quorum, _) if old.ip().is_unspecified() => {
                 SocketAddr::new(old.ip(), line.port)

@@ -29,7 +29,8 @@ impl FeatureLevel {
     /// Returns the feature level that is required to load a snapshot body. This works even if a
     /// later release wrote the snapshot.
     pub fn of_snapshot(body: &[u8]) -> FeatureLevel {
-        let version = (body.get(4..))
+        let version = body
+            .get(4..)
             .and_then(|record| record.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk())
             .map_or(0, |version| u32::from_be_bytes(*version));
         FeatureLevel::of_snapshot_version(version)

@@ -241,7 +241,8 @@ impl Replication {
         if let Some(zab) = &mut self.zab {
             zab.set_state_bytes(size.expected as usize);
         }
-        (self.store).keep_reserve(reserve_bytes, size, &mut self.store_out);
+        self.store
+            .keep_reserve(reserve_bytes, size, &mut self.store_out);
     }
 
     /// The memory of the entries that are not yet delivered or not yet durable, in bytes.

@@ -169,7 +169,8 @@ mod tests {
                 panic!("{reply:?} does not decode as a reply");
             };
             self.apply_upto(applied.counter() + progress);
-            (self.check).compare(ServerId(1), digests, &self.database, &mut self.out);
+            self.check
+                .compare(ServerId(1), digests, &self.database, &mut self.out);
         }
     }
 

@@ -368,7 +368,9 @@ pub fn encode(header: &TxnHeader, txn: &Txn) -> Bytes {
 /// The body of a configuration entry, or `None` for any other entry.
 pub fn configuration_body(bytes: &[u8]) -> Option<Reader<'_>> {
     let (header, body) = bytes.split_at_checked(HEADER_BYTES)?;
-    (header.ends_with(&CONFIGURATION.to_be_bytes())).then(|| Reader::new(body))
+    header
+        .ends_with(&CONFIGURATION.to_be_bytes())
+        .then(|| Reader::new(body))
 }
 
 /// Decodes the body of a configuration entry. Reads only the kind of any other entry, and returns `None`.

@@ -47,7 +47,9 @@ impl Leader {
     }
 
     fn update(&mut self, update: Update) {
-        let updated = (self.service).update(Now::default(), update, &mut Outbox::new());
+        let updated = self
+            .service
+            .update(Now::default(), update, &mut Outbox::new());
         updated.expect("the leader can apply its transaction");
         assert_eq!(self.service.check_invariants(), Ok(()));
         for command in self.service.commands.drain(..) {

@@ -556,7 +556,7 @@ fn a_flood_of_writes_barely_delays_other_clients() {
         c.run(5_000);
         let leader = c.leader().expect("a leader");
         let servers = (1..=3).map(ServerId);
-        let flooded = (servers.clone()).find(|id| (*id == leader) == flooded_leader);
+        let flooded = servers.clone().find(|id| (*id == leader) == flooded_leader);
         let flooded = flooded.expect("one of them");
         let flood: Vec<ConnId> = (0..100)
             .map(|i| {

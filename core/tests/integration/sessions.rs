@@ -491,7 +491,8 @@ impl SlowLeader {
     }
 
     fn send(&mut self, conn: ConnId, frame: Bytes) {
-        (self.service).client_frame(self.now, conn, frame, self.now.mono, &mut self.out);
+        self.service
+            .client_frame(self.now, conn, frame, self.now.mono, &mut self.out);
         self.finish_step();
     }
 

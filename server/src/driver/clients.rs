@@ -221,7 +221,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             && let Ok(word) = i32::try_from(length)
             && let Some(server) = self.machine.server().filter(|_| !client.has_sent_frame)
             && let Some((mut report, input)) =
-                (self.monitor).four_letter_command(word.to_be_bytes(), server, now)
+                self.monitor
+                    .four_letter_command(word.to_be_bytes(), server, now)
         {
             let mut has_more = false;
             client

@@ -289,8 +289,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let progress_at = now.mono;
                 self.link_priority = Some(LinkPriority { limit, progress_at });
             }
-            more |=
-                (self.machine.server()).is_some_and(|server| self.lingering.refill(server, now));
+            more |= self
+                .machine
+                .server()
+                .is_some_and(|server| self.lingering.refill(server, now));
             if more || now.mono >= ends {
                 break;
             }
@@ -351,7 +353,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     fn take_client_events(&mut self, cx: &mut Context<'_>) -> bool {
         let mut inbox = mem::take(&mut self.client_inbox);
         let drain_max = self.shared.config.drain_max;
-        let polled = (self.client_events).poll_recv_many(cx, &mut inbox, drain_max);
+        let polled = self.client_events.poll_recv_many(cx, &mut inbox, drain_max);
         self.handle_events(&mut inbox, Self::handle_client_event);
         self.client_inbox = inbox;
         self.clients.end_yields();

@@ -108,7 +108,10 @@ impl Hello {
             from: config.me,
             to,
             kind,
-            authenticates: (config.peer_auth.as_ref()).is_some_and(|auth| auth.login.is_some()),
+            authenticates: config
+                .peer_auth
+                .as_ref()
+                .is_some_and(|auth| auth.login.is_some()),
             versions: Versions::SUPPORTED,
         }
     }

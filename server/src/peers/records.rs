@@ -47,7 +47,9 @@ impl RecordCipher {
     pub(crate) fn encrypt(&mut self, out: &mut Vec<u8>, from: usize) {
         for text in out.split_off(from).chunks_mut(RECORD_BYTES_MAX) {
             let nonce = self.next_nonce();
-            let tag = (self.cipher).encrypt_inout_detached(&nonce, &[], (&mut *text).into());
+            let tag = self
+                .cipher
+                .encrypt_inout_detached(&nonce, &[], (&mut *text).into());
             out.put_u16(text.len() as u16);
             out.put_slice(text);
             out.put_slice(&tag.expect("a record is short enough"));
@@ -76,8 +78,9 @@ impl RecordCipher {
         let mut tag = Tag::default();
         received.copy_to_slice(&mut tag);
         let nonce = self.next_nonce();
-        let verified =
-            (self.cipher).decrypt_inout_detached(&nonce, &[], text.as_mut().into(), &tag);
+        let verified = self
+            .cipher
+            .decrypt_inout_detached(&nonce, &[], text.as_mut().into(), &tag);
         verified.map(|()| Some(text)).map_err(|_| invalid())
     }
 }

@@ -26,7 +26,9 @@ const MAGIC: u64 = 0x0031_4b52_4d4b_4700;
 pub(super) const VERSION: u32 = 1;
 
 fn slots(file: &[u8]) -> impl Iterator<Item = &[u8]> {
-    (SLOT_AT.iter()).filter_map(|at| file.get(*at as usize..(at + SLOT_BYTES) as usize))
+    SLOT_AT
+        .iter()
+        .filter_map(|at| file.get(*at as usize..(at + SLOT_BYTES) as usize))
 }
 
 /// Returns the highest format version among the intact slots.

@@ -266,7 +266,8 @@ impl Store {
 
     /// True if a snapshot is expected to fit on the disk.
     pub fn has_snapshot_space(&self) -> bool {
-        (self.running()).is_some_and(|running| running.space.has_snapshot_space(running.usage()))
+        self.running()
+            .is_some_and(|running| running.space.has_snapshot_space(running.usage()))
     }
 
     /// True if the disk is nearly full, and a snapshot at `zxid` would free space.
@@ -275,7 +276,9 @@ impl Store {
         running.is_some_and(|running| {
             let log_bytes = running.log.covered_bytes(zxid);
             let count = running.snapshots.count();
-            (running.space).wants_snapshot(running.usage(), log_bytes, count as u64)
+            running
+                .space
+                .wants_snapshot(running.usage(), log_bytes, count as u64)
         })
     }
 

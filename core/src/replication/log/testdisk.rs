@@ -139,7 +139,8 @@ impl TestDisk {
     pub fn put_file(&mut self, file: &str, bytes: Vec<u8>) {
         // The file may already exist.
         let _ = self.files.create(file);
-        (self.files.truncate(file, 0))
+        self.files
+            .truncate(file, 0)
             .and_then(|()| self.files.write(file, 0, bytes.into()))
             .and_then(|()| self.files.sync(file))
             .expect("the file exists");

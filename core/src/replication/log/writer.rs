@@ -196,7 +196,10 @@ impl LogWriter {
     /// Applies the restrictions that protect the disk reserve: an upper limit on the segment size,
     /// and whether appends must wait for a snapshot to free disk space.
     pub fn restrict(&mut self, segment_bytes_max: Option<u64>, is_delayed: bool) {
-        self.segment_bytes = (self.config.segment_bytes).min(segment_bytes_max.unwrap_or(u64::MAX));
+        self.segment_bytes = self
+            .config
+            .segment_bytes
+            .min(segment_bytes_max.unwrap_or(u64::MAX));
         self.is_delayed = is_delayed;
     }
 
@@ -323,7 +326,9 @@ impl LogWriter {
         // A truncation may still be shortening the last closed segment.
         let is_clearing = matches!(self.work, LogWork::Clearing { .. });
         let next_bases = next_bases.chain((!is_clearing).then_some(self.layout.active.base));
-        (closed.iter().zip(next_bases))
+        closed
+            .iter()
+            .zip(next_bases)
             .take_while(move |(_, next)| *next <= zxid)
             .map(|(segment, _)| segment)
     }

@@ -151,7 +151,9 @@ pub fn check(
     let granted = acl.is_empty()
         || suffices(acl.perms_of_anyone())
         || identities.iter().any(|id| id.scheme == "super")
-        || (identities.iter()).any(|id| acl.perms_of(id, meter).is_some_and(suffices));
+        || identities
+            .iter()
+            .any(|id| acl.perms_of(id, meter).is_some_and(suffices));
     if granted {
         Ok(())
     } else {
@@ -363,7 +365,9 @@ mod tests {
         ] {
             let mut ids = Identities::from_iter([Id::new(scheme, user)]);
             promote(&mut ids, &accounts);
-            let granted = (acls.each_ref()).map(|acl| check(acl, perms::READ, &ids).is_ok());
+            let granted = acls
+                .each_ref()
+                .map(|acl| check(acl, perms::READ, &ids).is_ok());
             assert_eq!(granted, expected, "{scheme}:{user}");
         }
     }

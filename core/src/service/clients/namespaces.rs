@@ -110,7 +110,10 @@ impl Namespaces {
             Txn::SetData { path, data, .. } => write(path, data),
             Txn::Delete { path } | Txn::DeleteContainer { path } => self.count_delete(path),
             Txn::CloseSession { paths } => {
-                (paths.iter().flatten()).for_each(|path| self.count_delete(path));
+                paths
+                    .iter()
+                    .flatten()
+                    .for_each(|path| self.count_delete(path));
             }
             Txn::Multi(parts) => parts.iter().for_each(|part| self.count_writes(part)),
             Txn::CreateSession { .. }

@@ -199,7 +199,9 @@ fn read(
             let bytes: usize = names.iter().map(|name| 4 + name.len()).sum();
             context.check_capacity(bytes)?;
             context.watch(r, WatchKind::Child)?;
-            (context.namespaces).count_read(&r.path, bytes - 4 * names.len());
+            context
+                .namespaces
+                .count_read(&r.path, bytes - 4 * names.len());
             let mut reply = begin_reply(header, 4 + bytes + Stat::BYTES);
             reply.vector(&names, |reply, name| reply.buffer(Some(name)));
             if matches!(request, ReadRequest::GetChildren2(_)) {

@@ -142,9 +142,9 @@ fn changes_quota(request: &WriteRequest) -> bool {
         WriteRequest::Delete(delete) => is_quota(&delete.path),
         WriteRequest::SetData(set) => is_quota(&set.path),
         WriteRequest::SetAcl(set) => is_quota(&set.path),
-        WriteRequest::Multi(ops) => {
-            (ops.iter()).any(|op| !matches!(op, MultiOp::Check(_)) && is_quota(op.path()))
-        }
+        WriteRequest::Multi(ops) => ops
+            .iter()
+            .any(|op| !matches!(op, MultiOp::Check(_)) && is_quota(op.path())),
         WriteRequest::CloseSession | WriteRequest::Reconfig(_) => false,
     }
 }

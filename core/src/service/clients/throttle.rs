@@ -115,7 +115,10 @@ impl Throttle {
     /// to test guesses.
     pub fn try_bypass(&mut self, addr: IpAddr, credential: Credential) -> bool {
         self.update(addr, |address| {
-            let mut of_user = (address.credentials.iter()).filter(|it| it.user == credential.user);
+            let mut of_user = address
+                .credentials
+                .iter()
+                .filter(|it| it.user == credential.user);
             let (Some(&only), None) = (of_user.next(), of_user.next()) else {
                 return false;
             };
@@ -142,7 +145,10 @@ impl Throttle {
             if address.credentials.contains(&credential) {
                 return None;
             }
-            let is_known_user = (address.credentials.iter()).any(|it| it.user == credential.user);
+            let is_known_user = address
+                .credentials
+                .iter()
+                .any(|it| it.user == credential.user);
             address.remember(credential);
             Some(is_wrong || is_known_user)
         });

@@ -135,7 +135,10 @@ impl StoredStat {
         let longs = longs.map(|(value, initial)| (value != initial).then_some(value));
         let ints = [self.version, self.cversion, self.aversion];
         let ints = ints.map(|value| (value != 0).then_some(value));
-        let present = (longs.iter().map(Option::is_some)).chain(ints.iter().map(Option::is_some));
+        let present = longs
+            .iter()
+            .map(Option::is_some)
+            .chain(ints.iter().map(Option::is_some));
         out.long(czxid);
         out.long(self.ctime);
         out.byte(present.rfold(0, |bits, is_present| bits << 1 | u8::from(is_present)));
