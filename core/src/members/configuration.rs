@@ -119,7 +119,7 @@ impl Configuration {
             let incarnation = synced.get(id).copied().or(old.incarnation);
             let member = MemberEntry {
                 observes,
-                incarnation: incarnation.filter(|_| !observes),
+                incarnation: if observes { None } else { incarnation },
                 line: old.line.map(|line| Member { observes, ..line }),
                 ..old
             };
@@ -245,7 +245,13 @@ impl Configuration {
     /// reaches its final configuration. A standalone server has no lines.
     pub fn lines(&self) -> Members {
         let members = self.outgoing.as_ref().unwrap_or(&self.members);
-        let unknown = || Member::parse(UNKNOWN_ADDRESS).filter(|_| members.len() > 1);
+        let unknown = || {
+            if members.len() > 1 {
+                Member::parse(UNKNOWN_ADDRESS)
+            } else {
+                None
+            }
+        };
         let lines = members.iter().filter_map(|(id, member)| {
             let line = member.line.clone().or_else(unknown)?;
             let observes = member.incarnation.is_none();
@@ -359,9 +365,10 @@ impl MemberEntry {
 
     fn read(from: &mut Reader<'_>) -> Result<MemberEntry, JuteError> {
         let observes = from.bool()?;
+        let incarnation = Incarnation::from_wire(from.long()?);
         let member = MemberEntry {
             observes,
-            incarnation: Incarnation::from_wire(from.long()?).filter(|_| !observes),
+            incarnation: if observes { None } else { incarnation },
             line: read_line(from)?,
             is_requested: from.bool()?,
         };

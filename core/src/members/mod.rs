@@ -88,7 +88,9 @@ impl Member {
     /// addresses are copied only as a pair, so that a line with only a TLS address never gains a
     /// plaintext one.
     pub fn inherit_client_addresses(&mut self, other: Option<&Member>) {
-        if let Some(other) = other.filter(|_| self.client_addresses().next().is_none()) {
+        if let Some(other) = other
+            && self.client_addresses().next().is_none()
+        {
             self.client.clone_from(&other.client);
             self.secure_client.clone_from(&other.secure_client);
         }
@@ -267,7 +269,10 @@ impl Members {
         let member = |part: &str| {
             let (id, member) = part.split_once('=')?;
             let id = ServerId(id.strip_prefix("server.").unwrap_or(id).parse().ok()?);
-            Some((id, Member::parse(member)?)).filter(|_| id <= ServerId::MAX)
+            if id > ServerId::MAX {
+                return None;
+            }
+            Some((id, Member::parse(member)?))
         };
         parts.map(member).collect::<Option<_>>().map(Members)
     }

@@ -104,7 +104,11 @@ impl Server {
     /// Why this server is not ready. A server without a quorum keeps its role for a while, but
     /// it is not ready, because its clients get no responses.
     pub fn readiness(&self, now: Now) -> Result<(), String> {
-        let zab = self.zab().filter(|_| self.role().serves());
+        let zab = if self.role().serves() {
+            self.zab()
+        } else {
+            None
+        };
         let is_fatal = |problem: &Problem| {
             zab.is_none() || matches!(problem, Problem::Removed | Problem::Rejoining)
         };

@@ -239,9 +239,10 @@ impl DatabaseLoader {
 
     /// Verifies and returns the loaded database. `rest` is what follows the last complete record.
     fn finish(self, rest: &[u8]) -> Result<Database, SnapshotError> {
-        let Some((header, tree)) = self.started.filter(|_| self.ended) else {
+        if !self.ended {
             return Err(SnapshotError::Truncated);
-        };
+        }
+        let (header, tree) = self.started.ok_or(SnapshotError::Truncated)?;
         if !rest.is_empty() {
             return Err(SnapshotError::TrailingBytes);
         }

@@ -16,9 +16,11 @@ fn no_restart_during_a_repair_opens_the_client_port_early() {
         let victim = c.others(leader)[0];
         let admitted = |c: &Cluster| {
             let configuration = c.server(leader).zab()?.configuration()?;
-            configuration.members[&victim]
-                .incarnation
-                .filter(|_| !configuration.is_joint())
+            if configuration.is_joint() {
+                None
+            } else {
+                configuration.members[&victim].incarnation
+            }
         };
         let lost = admitted(&c).expect("it votes");
         let is_readmitted = |c: &Cluster| admitted(c).is_some_and(|it| it != lost);

@@ -483,8 +483,10 @@ fn the_less_common_reads_return_their_results() {
     }
     let mut ask = |request: Request| {
         let (header, body) = c.ask(ONE, conn, 2, &request);
-        let response = Response::decode(request.op(), &body).ok();
-        response.filter(|_| header.err == 0).ok_or(header.err)
+        match Response::decode(request.op(), &body) {
+            Ok(response) if header.err == 0 => Ok(response),
+            _ => Err(header.err),
+        }
     };
     let path = || "/a".into();
     let number = Request::Read(ReadRequest::GetAllChildrenNumber { path: path() });

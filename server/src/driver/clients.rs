@@ -219,7 +219,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     ) -> Option<Box<dyn Report>> {
         if let FrameError::Length { length } = error
             && let Ok(word) = i32::try_from(length)
-            && let Some(server) = self.machine.server().filter(|_| !client.has_sent_frame)
+            && !client.has_sent_frame
+            && let Some(server) = self.machine.server()
             && let Some((mut report, input)) =
                 self.monitor
                     .four_letter_command(word.to_be_bytes(), server, now)

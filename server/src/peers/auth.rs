@@ -178,7 +178,12 @@ pub(crate) async fn accept(
         ..hello.reply()
     };
     let version = reply.versions.negotiate(hello.versions);
-    let Some(auth) = auth.filter(|_| hello.authenticates && version.is_ok()) else {
+    let agreed_auth = if hello.authenticates && version.is_ok() {
+        auth
+    } else {
+        None
+    };
+    let Some(auth) = agreed_auth else {
         send(write, &[&reply.encode()]).await?;
         version?;
         return match (hello.authenticates, reply.authenticates) {

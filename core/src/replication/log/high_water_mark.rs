@@ -135,7 +135,7 @@ impl HighWaterMarkWriter {
 
     /// The time at which [`HighWaterMarkWriter::timer`] must next be called.
     pub fn deadline(&self) -> Option<Mono> {
-        self.due.filter(|_| self.job.is_none())
+        if self.job.is_none() { self.due } else { None }
     }
 
     /// Writes the mark when it is due. `position` and `zxid` are durable.

@@ -75,8 +75,10 @@ pub fn check_complete(
             return Err(MissingFile::ReplaceableLog);
         }
     }
-    let last = headers.last_key_value().filter(|_| has(names::MARK));
-    let (&last, &(mut next)) = last.ok_or(MissingFile::Log)?;
+    if !has(names::MARK) {
+        return Err(MissingFile::Log);
+    }
+    let (&last, &(mut next)) = headers.last_key_value().ok_or(MissingFile::Log)?;
     let mark = HighWaterMark::read(&read(names::MARK, FILE_BYTES as usize));
     if let Some(marked) = mark
         .map(|mark| mark.position.segment)
@@ -91,9 +93,10 @@ pub fn check_complete(
         if header.base == Zxid::ZERO || snapshots.iter().any(covers) {
             break;
         }
-        let previous = headers.get(&header.follows.segment);
-        let previous = previous.filter(|_| header.follows.segment < header.id);
-        next = *previous.ok_or_else(|| MissingFile::Predecessor(names::segment(header.id)))?;
+        next = match headers.get(&header.follows.segment) {
+            Some(previous) if header.follows.segment < header.id => *previous,
+            _ => return Err(MissingFile::Predecessor(names::segment(header.id))),
+        };
     }
     Ok(())
 }

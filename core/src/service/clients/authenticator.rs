@@ -219,8 +219,10 @@ impl Authenticator {
         let Request::Auth(packet) = Request::decode(header.op, body).ok()? else {
             return None;
         };
-        let is_digest = packet.scheme.as_deref() == Some("digest");
-        let id = digest_id(&packet.auth.filter(|_| is_digest)?);
+        if packet.scheme.as_deref() != Some("digest") {
+            return None;
+        }
+        let id = digest_id(&packet.auth?);
         let (user, _) = id.split_once(':')?;
         let is_wrong = self
             .accounts

@@ -82,7 +82,9 @@ impl Reconfigs {
         if !self.config.may_change {
             return Err(ErrorCode::ReconfigDisabled);
         }
-        let current = current.filter(|_| !self.config.is_standalone);
+        if self.config.is_standalone {
+            return Err(ErrorCode::Unimplemented);
+        }
         let current = current.ok_or(ErrorCode::Unimplemented)?;
         if current.is_joint() || self.waits.iter().any(|wait| !wait.returning.is_empty()) {
             return Err(ErrorCode::ReconfigInProgress);
@@ -201,7 +203,9 @@ fn joint(
             .expect("every listed server is in the joint configuration");
         // A script may copy a member's line from that member's own file, where the host is a
         // wildcard.
-        if let Some(old) = member.line.as_ref().filter(|_| line.is_wildcard()) {
+        if line.is_wildcard()
+            && let Some(old) = &member.line
+        {
             line.host.clone_from(&old.host);
         }
         let has_no_port = line.port == 0 || line.client_addresses().any(|(_, port)| *port == 0);

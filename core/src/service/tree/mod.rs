@@ -274,7 +274,7 @@ impl DataTree {
     ) -> Option<(SessionId, Arc<str>)> {
         let first = after.map_or(SessionId(i64::MIN), |(owner, _)| *owner);
         self.ephemerals.range(first..).find_map(|(&owner, paths)| {
-            let last = after.filter(|_| owner == first);
+            let last = if owner == first { after } else { None };
             let from = last.map_or(Bound::Unbounded, |(_, path)| Bound::Excluded(&**path));
             let path = paths.range::<str, _>((from, Bound::Unbounded)).next()?;
             Some((owner, path.clone()))

@@ -154,7 +154,11 @@ impl ReadBuffer {
     /// driver can grant reservations in the order of their arrival.
     pub(super) fn request_memory(&mut self) {
         // The connect request has no opcode.
-        let op = peek_op(&self.bytes).filter(|_| self.has_seen_frame);
+        let op = if self.has_seen_frame {
+            peek_op(&self.bytes)
+        } else {
+            None
+        };
         let frame_bytes = self.frame_bytes.expect("an error ends the stream");
         let size = FrameSize::new(op, frame_bytes, &self.limits);
         self.next = NextFrame::AwaitsMemory(size);

@@ -95,7 +95,11 @@ impl Spill {
 
     /// The last chunk, unless the stream has ended.
     pub(super) fn space(&mut self) -> Option<&mut Vec<u8>> {
-        self.chunks.back_mut().filter(|_| self.end.is_none())
+        if self.end.is_none() {
+            self.chunks.back_mut()
+        } else {
+            None
+        }
     }
 
     /// Stores the result of the read that has ended the stream.

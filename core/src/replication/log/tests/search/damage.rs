@@ -80,8 +80,12 @@ impl Damage {
         if machine.is_settled && rng.percent(70) {
             return Damage::to_settled_store(machine, rng);
         }
-        let snapshot = Damage::to_newest_snapshot(machine, rng).filter(|_| rng.percent(80));
-        snapshot.or_else(|| Damage::to_one_epoch_file(machine, rng))
+        if let Some(damage) = Damage::to_newest_snapshot(machine, rng)
+            && rng.percent(80)
+        {
+            return Some(damage);
+        }
+        Damage::to_one_epoch_file(machine, rng)
     }
 
     /// Samples the only damage to a settled store. Its high-water mark covers the whole log, and

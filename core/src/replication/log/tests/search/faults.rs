@@ -86,7 +86,11 @@ impl Faults {
                 fault: Fault::Io,
             },
         };
-        let burst = self.previous.filter(|_| rng.percent(self.burst_percent));
+        let burst = if self.previous.is_some() && rng.percent(self.burst_percent) {
+            self.previous
+        } else {
+            None
+        };
         let percent = match self.target {
             None => rate.percent,
             Some(kind) if written_file(op).map(Kind::of) == Some(kind) => TARGET_PERCENT,

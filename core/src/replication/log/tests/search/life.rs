@@ -210,7 +210,7 @@ impl<'a> Life<'a> {
             Some(file) if is_aimed => Some(Faults::aimed_at(Kind::of(file), &mut rng)),
             Some(_) | None => rng.percent(percent).then(|| Faults::sample(&mut rng)),
         };
-        self.faults = faults.filter(|_| is_taken);
+        self.faults = if is_taken { faults } else { None };
     }
 
     fn recover(&mut self, mut rng: Prng) -> Verdict {
@@ -284,7 +284,11 @@ impl<'a> Life<'a> {
         if rng.percent(SLOW_LANE_CHANGE_PERCENT) {
             self.slow_lane = self.slow_lane.map(|lane| (lane + 1) % LANES);
         }
-        let delayed = self.slow_lane.filter(|_| rng.percent(85));
+        let delayed = if self.slow_lane.is_some() && rng.percent(85) {
+            self.slow_lane
+        } else {
+            None
+        };
         let first = rng.below(LANES as u64) as usize;
         let mut lanes = (first..first + LANES).map(|lane| lane % LANES);
         if !rng.percent(self.overlap_percent)
@@ -318,7 +322,11 @@ impl<'a> Life<'a> {
             (Some(faults), Some(op)) => faults.choose(op, rng),
             _ => None,
         };
-        let fault = fault.filter(|_| self.process.recorder.take(Decision::Fault(rng.0)));
+        let fault = if fault.is_some() && self.process.recorder.take(Decision::Fault(rng.0)) {
+            fault
+        } else {
+            None
+        };
         self.process.execute(lane, fault);
         Ok(())
     }
