@@ -97,8 +97,12 @@ impl<W: AsyncWrite + Unpin> Lingering<W> {
 
     /// Drops the clients whose memory others need.
     pub(crate) fn evict(&mut self, is_victim: impl Fn(&Account) -> bool) {
-        self.sockets
-            .retain(|closed| !closed.outgoing.account().is_some_and(|it| is_victim(&it)));
+        self.sockets.retain(|closed| {
+            !closed
+                .outgoing
+                .account()
+                .is_some_and(|account| is_victim(&account))
+        });
     }
 
     /// Writes what the sockets accept.
@@ -160,7 +164,7 @@ mod tests {
         for at in 2..100 {
             add(at, account.charge(Use::Responses), None);
         }
-        let kept = Vec::from_iter(lingering.sockets.iter().map(|it| it.until.0));
+        let kept = Vec::from_iter(lingering.sockets.iter().map(|closed| closed.until.0));
         assert_eq!(kept, Vec::from_iter((0..2).chain(84..100)));
     }
 }

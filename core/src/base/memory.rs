@@ -523,7 +523,7 @@ mod tests {
             charge
         };
         accounts
-            .filter(|it| it.room(purpose) >= MIB)
+            .filter(|account| account.room(purpose) >= MIB)
             .map(take)
             .collect()
     }
@@ -572,14 +572,14 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut MemoryPool)| {
-            let mut it = MemoryPool::new(1 << 20);
-            assert_eq!(it.check_invariants(), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(), words);
+            let mut pool = MemoryPool::new(1 << 20);
+            assert_eq!(pool.check_invariants(), Ok(()));
+            corrupt(&mut pool);
+            assert_violates(pool.check_invariants(), words);
         };
-        check("first bytes", |it| it.ledger().first_spill_bytes += 1);
-        check("addresses", |it| {
-            it.ledger().conns.entry(ConnId(1)).or_default().0[0] = 1;
+        check("first bytes", |pool| pool.ledger().first_spill_bytes += 1);
+        check("addresses", |pool| {
+            pool.ledger().conns.entry(ConnId(1)).or_default().0[0] = 1;
         });
     }
 }

@@ -49,9 +49,12 @@ mod tests {
             zxid: Zxid(number.into()),
             payload: vec![number].into(),
         };
-        let messages = [1..3, 1..4, 2..4].map(|it| Message::Propose(it.map(entry).collect()));
+        let messages =
+            [1..3, 1..4, 2..4].map(|numbers| Message::Propose(numbers.map(entry).collect()));
         let mut cache = ProposalCache::default();
-        let encoded = messages.each_ref().map(|it| cache.encode(it).unwrap());
+        let encoded = messages
+            .each_ref()
+            .map(|message| cache.encode(message).unwrap());
         for (message, bytes) in messages.iter().zip(&encoded) {
             assert_eq!(*bytes, wire::encode(message));
             assert_eq!(cache.encode(message).unwrap().as_ptr(), bytes.as_ptr());

@@ -23,7 +23,8 @@ fn no_restart_during_a_repair_opens_the_client_port_early() {
             }
         };
         let lost = admitted(&c).expect("it votes");
-        let is_readmitted = |c: &Cluster| admitted(c).is_some_and(|it| it != lost);
+        let is_readmitted =
+            |c: &Cluster| admitted(c).is_some_and(|incarnation| incarnation != lost);
         c.crash(victim);
         let files = &mut c.disk(victim).files;
         files.retain(|name, _| !name.starts_with("log.") && name != "mark");

@@ -31,7 +31,10 @@ fn remove(server: ServerId) -> Request {
 /// Takes the frames sent to a client, and returns the xids of those that report no error.
 fn take_xids(c: &mut Cluster, conn: ConnId) -> Vec<i32> {
     let headers = std::iter::from_fn(|| Some(c.reply(conn)?.0));
-    headers.filter(|it| it.err == 0).map(|it| it.xid).collect()
+    headers
+        .filter(|header| header.err == 0)
+        .map(|header| header.xid)
+        .collect()
 }
 
 fn has_applied_joint(c: &Cluster, server: ServerId) -> bool {

@@ -1055,13 +1055,13 @@ fn after_losing_its_leader_a_server_sends_nothing_on_an_old_lease_until_it_is_re
         c.partition(None);
         for _ in 0..3_000 {
             let clients = c.server(follower).clients();
-            let conn = clients.conns().find(|it| it.session_id() == session);
+            let conn = clients.conns().find(|conn| conn.session_id() == session);
             let lease = conn.expect("it is open").session().unwrap().lease;
             assert!(c.inbox[&old].is_empty() || lease.renewed_at() >= asked_at);
             c.run(1);
         }
         let replies = Vec::from_iter(std::iter::from_fn(|| Some(c.reply(old)?.0)));
-        let xids = Vec::from_iter(replies.iter().map(|it| it.xid));
+        let xids = Vec::from_iter(replies.iter().map(|reply| reply.xid));
         assert_eq!(xids, [-2, -4, 3, 4, -1, 5]);
         assert_ne!(replies[3].err, 0, "the read must not see the later write");
     }

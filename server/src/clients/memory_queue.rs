@@ -125,7 +125,7 @@ impl MemoryQueue {
         for waiter in &mut self.waiters {
             let Some(client) = clients
                 .get(&waiter.conn)
-                .filter(|it| it.buffer.backlog() == 0)
+                .filter(|client| client.buffer.backlog() == 0)
             else {
                 continue;
             };

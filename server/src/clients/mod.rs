@@ -162,28 +162,30 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     pub(crate) fn check_invariants(&self) -> Result<(), Inconsistency> {
         let waiters = |is_frame| {
             let all = self.awaiting_memory.waiters.iter();
-            all.filter(move |it| matches!(it.need, Need::Frame(_)) == is_frame)
-                .map(|it| it.conn)
+            all.filter(move |waiter| matches!(waiter.need, Need::Frame(_)) == is_frame)
+                .map(|waiter| waiter.conn)
         };
         self.check_queue(
             "a yielding client is listed",
             self.yielding.iter().copied(),
-            |it| it.turn == Turn::Yielding,
+            |client| client.turn == Turn::Yielding,
         )?;
-        self.check_queue("a client with a turn is queued", self.ready.conns(), |it| {
-            matches!(it.turn, Turn::Queued | Turn::Running)
-        })?;
-        self.check_queue("a waiting frame is queued", waiters(true), |it| {
-            it.is_frame_queued
+        self.check_queue(
+            "a client with a turn is queued",
+            self.ready.conns(),
+            |client| matches!(client.turn, Turn::Queued | Turn::Running),
+        )?;
+        self.check_queue("a waiting frame is queued", waiters(true), |client| {
+            client.is_frame_queued
         })?;
         let responses = self.deferred.conns().chain(waiters(false));
-        self.check_queue("a deferred response is queued", responses, |it| {
-            it.deferred_bytes.is_some()
+        self.check_queue("a deferred response is queued", responses, |client| {
+            client.deferred_bytes.is_some()
         })?;
         for (conn, client) in &self.table {
             client
                 .check_invariants(self.unsettled.contains(conn))
-                .map_err(|it| it.about(conn))?;
+                .map_err(|error| error.about(conn))?;
         }
         Ok(())
     }
@@ -196,8 +198,12 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     ) -> Result<(), Inconsistency> {
         let mut queued = Vec::from_iter(queue.filter(|conn| self.table.contains_key(conn)));
         queued.sort();
-        let members = self.table.values().filter(|it| belongs(it));
-        require_eq(invariant, queued, members.map(|it| it.conn).collect())
+        let members = self.table.values().filter(|client| belongs(client));
+        require_eq(
+            invariant,
+            queued,
+            members.map(|client| client.conn).collect(),
+        )
     }
 }
 
@@ -291,7 +297,7 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     /// Lends out the clients that wait for memory, so that the driver can step between two grants.
     pub(crate) fn take_waiters(&mut self) -> VecDeque<Waiter> {
         let mut waiters = take(&mut self.awaiting_memory.waiters);
-        waiters.retain(|it| self.table.contains_key(&it.conn));
+        waiters.retain(|waiter| self.table.contains_key(&waiter.conn));
         waiters
     }
 
@@ -304,7 +310,8 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     /// Reserves the memory for a client's next frame. Returns false if the client must wait.
     pub(crate) fn grant_frame(&mut self, conn: ConnId, size: FrameSize) -> bool {
         let client = self.table.get(&conn);
-        let is_granted = client.is_some_and(|it| self.awaiting_memory.admit_frame(it, size));
+        let is_granted =
+            client.is_some_and(|client| self.awaiting_memory.admit_frame(client, size));
         if is_granted && let Some(client) = self.change(conn) {
             client.is_frame_queued = false;
             client.inbound().grant(size);
@@ -345,14 +352,17 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
 
     /// See [`policy::victims`].
     pub(crate) fn victims(&self, shortage: &Shortage) -> Vec<(ConnId, Eviction)> {
-        let holders = Vec::from_iter(self.table.values().map(|it| it.holder()));
+        let holders = Vec::from_iter(self.table.values().map(|client| client.holder()));
         policy::victims(&holders, shortage, &self.limits)
     }
 
     /// See [`policy::spill_victim`].
     pub(crate) fn spill_victim(&self) -> Option<ConnId> {
-        let spilling = self.table.values().filter(|it| it.spill_limit().is_some());
-        let holders = Vec::from_iter(spilling.map(|it| it.holder()));
+        let spilling = self
+            .table
+            .values()
+            .filter(|client| client.spill_limit().is_some());
+        let holders = Vec::from_iter(spilling.map(|client| client.holder()));
         policy::spill_victim(&holders, &self.limits)
     }
 

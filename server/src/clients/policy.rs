@@ -530,8 +530,12 @@ impl Shortage {
         pool: &PoolUsage,
         limits: &Thresholds,
     ) -> Option<Shortage> {
-        let delayed = || claims.iter().filter(|it| it.reviews > DELAYED_REVIEWS);
-        let bytes = delayed().map(|it| it.need.bytes()).sum();
+        let delayed = || {
+            claims
+                .iter()
+                .filter(|claim| claim.reviews > DELAYED_REVIEWS)
+        };
+        let bytes = delayed().map(|claim| claim.need.bytes()).sum();
         if pool.is_overdrawn {
             // The process itself is in danger, so the pool acts like a starved client that holds nothing.
             return Some(Shortage {
@@ -541,7 +545,7 @@ impl Shortage {
                 blameless_bytes: 0,
             });
         }
-        let delays_response = delayed().any(|it| matches!(it.need, Need::Response(_)));
+        let delays_response = delayed().any(|claim| matches!(claim.need, Need::Response(_)));
         let scarce = if delays_response || pool.free_bytes < limits.margin_bytes {
             Scarce::Any
         } else if 2 * arriving_bytes > pool.input_bytes {
@@ -549,12 +553,14 @@ impl Shortage {
         } else {
             Scarce::Requests
         };
-        let starved = delayed().filter(|it| it.reviews > STARVED_REVIEWS);
+        let starved = delayed().filter(|claim| claim.reviews > STARVED_REVIEWS);
         Some(Shortage {
             bytes,
             scarce,
-            poorest_bytes: starved.map(|it| it.address_bytes + it.need.bytes()).min(),
-            blameless_bytes: delayed().map(|it| it.address_bytes).min()?,
+            poorest_bytes: starved
+                .map(|claim| claim.address_bytes + claim.need.bytes())
+                .min(),
+            blameless_bytes: delayed().map(|claim| claim.address_bytes).min()?,
         })
     }
 
@@ -599,11 +605,13 @@ pub(super) fn victims(
     let mut blamed = Vec::from_iter(
         holders
             .iter()
-            .filter_map(|it| Some((it, shortage.blame(it, limits)?))),
+            .filter_map(|holder| Some((holder, shortage.blame(holder, limits)?))),
     );
-    blamed.sort_by_key(|(it, _)| Reverse((it.address_bytes, it.held_bytes)));
+    blamed.sort_by_key(|(holder, _)| Reverse((holder.address_bytes, holder.held_bytes)));
     // Far smaller holders are spared, because the next review may find that the shortage has ended.
-    let bytes_min = blamed.first().map_or(0, |(it, _)| it.held_bytes / 2);
+    let bytes_min = blamed
+        .first()
+        .map_or(0, |(holder, _)| holder.held_bytes / 2);
     let mut victims = Vec::new();
     let mut freed_bytes = 0;
     for (holder, rule) in blamed {
@@ -618,11 +626,12 @@ pub(super) fn victims(
 /// The connection with the largest spill, if another is denied even the first bytes of its own. That
 /// client's pings are unread, so its session would expire.
 pub(super) fn spill_victim(holders: &[Holder], limits: &Thresholds) -> Option<ConnId> {
-    let is_denied = |it: &Holder| it.is_spill_full && lacks_first_spill(it.spilled_bytes, limits);
+    let is_denied =
+        |holder: &Holder| holder.is_spill_full && lacks_first_spill(holder.spilled_bytes, limits);
     let largest = holders
         .iter()
-        .filter(|it| it.is_refused)
-        .max_by_key(|it| it.spilled_bytes)?;
+        .filter(|holder| holder.is_refused)
+        .max_by_key(|holder| holder.spilled_bytes)?;
     (holders.iter().any(is_denied) && largest.spilled_bytes > limits.first_spill_bytes)
         .then_some(largest.conn)
 }

@@ -155,7 +155,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if let Some(shortage) = review.shortage {
             let limits = &self.clients.limits;
             self.lingering
-                .evict(|it| shortage.is_caused_by(it.address_usage().total(), limits));
+                .evict(|account| shortage.is_caused_by(account.address_usage().total(), limits));
             for (conn, rule) in self.clients.victims(&shortage) {
                 self.evict(now, conn, rule);
             }

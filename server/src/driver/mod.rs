@@ -263,7 +263,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.link_events_taken += self.shared.config.drain_max;
             let begun = self.shared.runtime.now();
             self.settle(begun);
-            self.link_priority.take_if(|it| it.end() <= begun.mono);
+            self.link_priority
+                .take_if(|priority| priority.end() <= begun.mono);
             let budget_ms = self.client_budget_ms(begun.mono.ms_since(now.mono));
             let serves_clients = self.link_priority.is_none();
             if serves_clients {

@@ -260,7 +260,9 @@ mod tests {
         for _ in 0..100 {
             link.send(Lane::Control, vec![0; 50 - PEER_HEADER_BYTES].into());
         }
-        let position = flush(&mut link).iter().position(|it| it.len() == 1_000);
+        let position = flush(&mut link)
+            .iter()
+            .position(|frame| frame.len() == 1_000);
         assert_eq!(position, Some(900 / 50));
     }
 

@@ -166,10 +166,10 @@ impl Jobs {
         let Jobs { tokens, jobs, leftovers, next_token: _, next_job: _ } = self;
         inventory.add(
             "jobs.tokens",
-            |it: InFlight| Owner::DiskOp(it.token),
+            |op: InFlight| Owner::DiskOp(op.token),
             tokens,
         );
-        let is_idle = |id: JobId| tokens.iter().all(|it| it.job != id);
+        let is_idle = |id: JobId| tokens.iter().all(|op| op.job != id);
         inventory.add_unowned_if("jobs", jobs.iter().any(|(id, _)| is_idle(*id)));
         leftovers.add_to(inventory);
     }

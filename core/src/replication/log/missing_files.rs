@@ -70,7 +70,7 @@ pub fn check_complete(
         let records = read_epochs(|name| has(name).then(|| read(name, COPY_BYTES_MAX as usize)));
         let is_replicated = records
             .iter()
-            .all(|it| it.ensemble.is_some() && !it.is_sole_voter);
+            .all(|record| record.ensemble.is_some() && !record.is_sole_voter);
         if is_replicated && !records.is_empty() {
             return Err(MissingFile::ReplaceableLog);
         }

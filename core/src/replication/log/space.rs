@@ -360,7 +360,7 @@ mod tests {
             ] {
                 let spaces = (0..40_000_u64).step_by(100).map(volumes);
                 let mut monitors = spaces.map(|(free_bytes, log)| monitor(sizes, free_bytes, log));
-                let mut least = monitors.find(|it| it.is_ample(usage)).expect("ample space");
+                let mut least = monitors.find(|candidate| candidate.is_ample(usage)).expect("ample space");
                 prop_assert!(!least.update_tight(usage));
             }
         }

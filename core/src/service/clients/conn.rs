@@ -164,12 +164,14 @@ impl Conn {
 
     /// The id of the owned or requested session, or else [`SessionId::NONE`].
     pub fn session_id(&self) -> SessionId {
-        self.requested_session().map_or(SessionId::NONE, |it| it.id)
+        self.requested_session()
+            .map_or(SessionId::NONE, |session| session.id)
     }
 
     /// The session timeout in ms, once it has been negotiated.
     pub fn timeout_ms(&self) -> Option<u32> {
-        self.requested_session().map(|it| it.lease.timeout_ms())
+        self.requested_session()
+            .map(|session| session.lease.timeout_ms())
     }
 
     /// The connect request, until the handshake completes.
@@ -227,7 +229,7 @@ impl Conn {
         queue.check_invariants(!self.is_disconnected())?;
         let bytes = queue
             .iter()
-            .map(|it| it.bytes + PENDING_REQUEST_BYTES)
+            .map(|request| request.bytes + PENDING_REQUEST_BYTES)
             .sum::<usize>()
             + queue.evaluated_bytes()
             + self.connect_request().map_or(0, Bytes::len)

@@ -158,15 +158,17 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut Forwarder)| {
-            let mut it = Forwarder::new(&Limits::default());
+            let mut forwarder = Forwarder::new(&Limits::default());
             let conns = ConnTable::default();
-            assert_eq!(it.check_invariants(&conns, true), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(&conns, true), words);
+            assert_eq!(forwarder.check_invariants(&conns, true), Ok(()));
+            corrupt(&mut forwarder);
+            assert_violates(forwarder.check_invariants(&conns, true), words);
         };
-        check("a mark", |it| it.credit.spend(usize::MAX));
-        check("available credit", |it| {
-            it.fair_queue.wait(ConnId(1), [10, 0, 0, 1].into(), 1)
+        check("a mark", |forwarder| forwarder.credit.spend(usize::MAX));
+        check("available credit", |forwarder| {
+            forwarder
+                .fair_queue
+                .wait(ConnId(1), [10, 0, 0, 1].into(), 1)
         });
     }
 }

@@ -188,7 +188,8 @@ impl ClientConnections {
             Some(ConnectionStage::Handshaking { session, .. }) => Some(*session),
             _ => None,
         };
-        let requested = requested.filter(|it| it.id == session && owner.server == self.settings.me);
+        let requested =
+            requested.filter(|asked| asked.id == session && owner.server == self.settings.me);
         let older = self.conns.bind(session, requested.map(|_| owner.conn));
         if let Some(older) = older {
             self.close(older, out.outbox);

@@ -141,7 +141,7 @@ impl ClientConnections {
                     "a connection's session exists",
                     self.role.is_read_only()
                         || c.session()
-                            .is_none_or(|it| database.sessions().contains(it.id)),
+                            .is_none_or(|session| database.sessions().contains(session.id)),
                 )?;
                 self.check_wake_up(*conn, c, database)
             };
@@ -167,26 +167,35 @@ mod tests {
 
     #[track_caller]
     fn check_conn(words: &str, conn: ConnId, corrupt: impl FnOnce(&mut Conn)) {
-        check(words, |it| corrupt(it.conns.get_mut(&conn).unwrap()));
+        check(words, |clients| {
+            corrupt(clients.conns.get_mut(&conn).unwrap())
+        });
     }
 
     #[test]
     fn a_wrong_index_is_reported() {
-        check("bound to its", |it| {
-            it.conns.bind(it.conns[&IDLE].session_id(), None);
+        check("bound to its", |clients| {
+            clients.conns.bind(clients.conns[&IDLE].session_id(), None);
         });
-        check("only connected", |it| {
-            it.conns.bind(SessionId(7), Some(IDLE));
+        check("only connected", |clients| {
+            clients.conns.bind(SessionId(7), Some(IDLE));
         });
-        check("gated", |it| {
-            it.gate.gated.extend([(IDLE, FrameKind::Response)])
+        check("gated", |clients| {
+            clients.gate.gated.extend([(IDLE, FrameKind::Response)])
         });
-        check("gated", |it| {
-            it.gate.gated.extend([(ConnId(9), FrameKind::Response)])
+        check("gated", |clients| {
+            clients
+                .gate
+                .gated
+                .extend([(ConnId(9), FrameKind::Response)])
         });
-        check("catch up", |it| it.catch_up.insert(ConnId(9)));
-        check("deadline", |it| it.deadlines.reschedule([].into()));
-        check("deadline", |it| it.leader_wait.record_loss(it.gate.now));
+        check("catch up", |clients| clients.catch_up.insert(ConnId(9)));
+        check("deadline", |clients| {
+            clients.deadlines.reschedule([].into())
+        });
+        check("deadline", |clients| {
+            clients.leader_wait.record_loss(clients.gate.now)
+        });
         check_conn("disconnected", WRITER, |c| {
             c.stage = ConnectionStage::Disconnected(*c.session().unwrap())
         });
@@ -197,8 +206,8 @@ mod tests {
 
     #[test]
     fn a_wrong_charge_is_reported() {
-        check("watches", |it| it.watches_charge.set(1 << 20));
-        check("events", |it| it.events_charge.set(1 << 20));
+        check("watches", |clients| clients.watches_charge.set(1 << 20));
+        check("events", |clients| clients.events_charge.set(1 << 20));
         check_conn("requests are charged", WRITER, |c| drop(c.queue.pop()));
     }
 
@@ -220,9 +229,9 @@ mod tests {
             };
         });
         check_conn("last request", IDLE, Conn::begin_closing);
-        check("is paused", |it| {
-            it.remove(IDLE);
-            it.role.stop();
+        check("is paused", |clients| {
+            clients.remove(IDLE);
+            clients.role.stop();
         });
     }
 

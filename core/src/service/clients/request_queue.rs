@@ -667,7 +667,11 @@ impl RequestQueue {
         self.evaluated_bytes = 0;
         self.requests.retain(PendingRequest::is_write);
         self.bytes = self.requests.iter().map(|request| request.bytes).sum();
-        self.growth.list = self.requests.iter().map(|it| it.list_growth).sum();
+        self.growth.list = self
+            .requests
+            .iter()
+            .map(|request| request.list_growth)
+            .sum();
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &PendingRequest> {
@@ -685,14 +689,14 @@ impl RequestQueue {
 
     fn check_sums(&self) -> Result<(), Inconsistency> {
         let passed = || self.iter().take(self.passed);
-        let evaluated = self.iter().map(|it| match &it.waiting {
+        let evaluated = self.iter().map(|request| match &request.waiting {
             Waiting::Evaluated(frame) => frame.len(),
             _ => 0,
         });
         require_eq(
             "a queue counts its bytes",
             self.bytes,
-            self.iter().map(|it| it.bytes).sum(),
+            self.iter().map(|request| request.bytes).sum(),
         )?;
         require_eq(
             "a queue counts its evaluated bytes",
@@ -702,20 +706,20 @@ impl RequestQueue {
         require_eq(
             "a queue counts its reserved bytes",
             self.reserved_bytes,
-            passed().map(|it| it.response_bytes).sum(),
+            passed().map(|request| request.response_bytes).sum(),
         )?;
         require_eq(
             "a queue counts the growth of lists",
             self.growth.list,
-            self.iter().map(|it| it.list_growth).sum(),
+            self.iter().map(|request| request.list_growth).sum(),
         )?;
         require(
             "a queue knows its largest write",
             self.iter()
-                .all(|it| !it.is_write() || it.bytes <= self.growth.node),
+                .all(|request| !request.is_write() || request.bytes <= self.growth.node),
         )?;
         // A rejected request has reserved no work if it was a write when it was passed.
-        let accepted = passed().filter(|it| !matches!(it.waiting, Waiting::Rejected));
+        let accepted = passed().filter(|request| !matches!(request.waiting, Waiting::Rejected));
         let work_min = accepted.map(PendingRequest::local_work).sum();
         let work_max = passed().map(PendingRequest::local_work).sum();
         require_eq(
@@ -784,14 +788,17 @@ impl RequestQueue {
                 None | Some(Waiting::Sync { .. } | Waiting::Evaluated(_) | Waiting::Rejected)
             ),
         )?;
-        let is_read = |it: &PendingRequest| {
-            matches!(it.waiting, Waiting::Read(_) | Waiting::SetWatches { .. })
+        let is_read = |request: &PendingRequest| {
+            matches!(
+                request.waiting,
+                Waiting::Read(_) | Waiting::SetWatches { .. }
+            )
         };
         require(
             "only a read waits for capacity",
             !self.needs_capacity || self.front().is_some_and(is_read),
         )?;
-        let next = self.requests.iter().find(|it| !it.has_response());
+        let next = self.requests.iter().find(|request| !request.has_response());
         require(
             "an overtaken read is evaluated as soon as it can be",
             !(next.is_some_and(is_read) && self.has_write_in_flight()),
@@ -878,8 +885,14 @@ mod tests {
                 waiting: Waiting::Read(ReadRequest::MultiRead(Vec::new())),
             });
         }
-        let barriers = queue.requests.iter().filter(|it| it.delays_writes());
-        assert_eq!(Vec::from_iter(barriers.map(|it| it.xid)), [16, 32]);
+        let barriers = queue
+            .requests
+            .iter()
+            .filter(|request| request.delays_writes());
+        assert_eq!(
+            Vec::from_iter(barriers.map(|request| request.xid)),
+            [16, 32]
+        );
     }
 
     #[test]
@@ -925,32 +938,32 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut RequestQueue)| {
-            let mut it = queue_of([write(1), read(10), write(2), read(10)]);
-            forward_all(&mut it);
-            assert_eq!(it.check_invariants(true), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(true), words);
+            let mut queue = queue_of([write(1), read(10), write(2), read(10)]);
+            forward_all(&mut queue);
+            assert_eq!(queue.check_invariants(true), Ok(()));
+            corrupt(&mut queue);
+            assert_violates(queue.check_invariants(true), words);
         };
-        check("cursors", |it| it.passed += 1);
-        check("cursors", |it| it.barrier = 5);
-        check("its bytes", |it| it.bytes += 1);
-        check("evaluated bytes", |it| it.evaluated_bytes += 1);
-        check("reserved bytes", |it| it.reserved_bytes -= 1);
-        check("reserved work", |it| it.reserved_work += 1);
-        check("growth", |it| it.growth.list += 1);
-        check("largest write", |it| it.growth.node = 0);
-        check("encoded", |it| it.encoded = 1);
-        check("writes_end covers", |it| it.writes_end = 1);
-        check("writes_end follows", |it| it.writes_end = 4);
-        check("syncs_end follows", |it| it.syncs_end = 1);
-        check("barrier", |it| {
-            it.requests[0].waiting = Waiting::Reconfigured
+        check("cursors", |queue| queue.passed += 1);
+        check("cursors", |queue| queue.barrier = 5);
+        check("its bytes", |queue| queue.bytes += 1);
+        check("evaluated bytes", |queue| queue.evaluated_bytes += 1);
+        check("reserved bytes", |queue| queue.reserved_bytes -= 1);
+        check("reserved work", |queue| queue.reserved_work += 1);
+        check("growth", |queue| queue.growth.list += 1);
+        check("largest write", |queue| queue.growth.node = 0);
+        check("encoded", |queue| queue.encoded = 1);
+        check("writes_end covers", |queue| queue.writes_end = 1);
+        check("writes_end follows", |queue| queue.writes_end = 4);
+        check("syncs_end follows", |queue| queue.syncs_end = 1);
+        check("barrier", |queue| {
+            queue.requests[0].waiting = Waiting::Reconfigured
         });
-        check("evaluated in order", |it| {
-            it.set_evaluated(1, Some(Bytes::new()))
+        check("evaluated in order", |queue| {
+            queue.set_evaluated(1, Some(Bytes::new()))
         });
-        check("capacity", |it| it.needs_capacity = true);
-        check("overtaken", |it| drop(it.pop()));
+        check("capacity", |queue| queue.needs_capacity = true);
+        check("overtaken", |queue| drop(queue.pop()));
     }
 
     #[test]

@@ -118,7 +118,7 @@ impl Throttle {
             let mut of_user = address
                 .credentials
                 .iter()
-                .filter(|it| it.user == credential.user);
+                .filter(|known| known.user == credential.user);
             let (Some(&only), None) = (of_user.next(), of_user.next()) else {
                 return false;
             };
@@ -148,7 +148,7 @@ impl Throttle {
             let is_known_user = address
                 .credentials
                 .iter()
-                .any(|it| it.user == credential.user);
+                .any(|known| known.user == credential.user);
             address.remember(credential);
             Some(is_wrong || is_known_user)
         });
@@ -208,8 +208,8 @@ impl Throttle {
             let idle = self
                 .addresses
                 .iter()
-                .filter(|(_, it)| it.waiting.is_empty());
-            if let Some((&paid_first, _)) = idle.min_by_key(|(_, it)| it.paid_at) {
+                .filter(|(_, address)| address.waiting.is_empty());
+            if let Some((&paid_first, _)) = idle.min_by_key(|(_, address)| address.paid_at) {
                 self.addresses.remove(&paid_first);
             }
         }
@@ -271,12 +271,12 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut Throttle)| {
-            let mut it = Throttle::new(1);
-            it.enqueue([10, 0, 0, 1].into(), it.hash(b"user", b""), ConnId(1));
-            assert_eq!(it.check_invariants(&[ConnId(1)]), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(&[ConnId(1)]), words);
+            let mut throttle = Throttle::new(1);
+            throttle.enqueue([10, 0, 0, 1].into(), throttle.hash(b"user", b""), ConnId(1));
+            assert_eq!(throttle.check_invariants(&[ConnId(1)]), Ok(()));
+            corrupt(&mut throttle);
+            assert_violates(throttle.check_invariants(&[ConnId(1)]), words);
         };
-        check("timer", |it| it.due.clear());
+        check("timer", |throttle| throttle.due.clear());
     }
 }

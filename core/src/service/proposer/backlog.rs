@@ -88,12 +88,12 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut Backlog)| {
-            let mut it = Backlog::new(ServerId(1));
-            it.push_back((ServerId(2), ForwardedRequest::Mark));
-            assert_eq!(it.check_invariants(), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(), words);
+            let mut backlog = Backlog::new(ServerId(1));
+            backlog.push_back((ServerId(2), ForwardedRequest::Mark));
+            assert_eq!(backlog.check_invariants(), Ok(()));
+            corrupt(&mut backlog);
+            assert_violates(backlog.check_invariants(), words);
         };
-        check("memory", |it| it.queue.clear());
+        check("memory", |backlog| backlog.queue.clear());
     }
 }

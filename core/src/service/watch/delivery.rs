@@ -713,17 +713,19 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut WatchTable)| {
-            let mut it = table();
-            it.insert(ConnId(1), "/", Modes::RECURSIVE).unwrap();
-            it.publish(&event(EventType::NodeCreated, "/a"), Zxid(1), Zxid(0));
-            assert_eq!(it.check_invariants(|conn| conn.0 == 1), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(|conn| conn.0 == 1), words);
+            let mut watches = table();
+            watches.insert(ConnId(1), "/", Modes::RECURSIVE).unwrap();
+            watches.publish(&event(EventType::NodeCreated, "/a"), Zxid(1), Zxid(0));
+            assert_eq!(watches.check_invariants(|conn| conn.0 == 1), Ok(()));
+            corrupt(&mut watches);
+            assert_violates(watches.check_invariants(|conn| conn.0 == 1), words);
         };
-        check("turns", |it| it.log.runnable.clear());
-        check("its cursors", |it| it.log.behind.clear());
-        check("in the event log", |it| it.log.first += 1);
-        check("idle", |it| it.log.idle.extend([ConnId(1)]));
-        check("is a connection", |it| it.log.add_watcher(ConnId(2)));
+        check("turns", |watches| watches.log.runnable.clear());
+        check("its cursors", |watches| watches.log.behind.clear());
+        check("in the event log", |watches| watches.log.first += 1);
+        check("idle", |watches| watches.log.idle.extend([ConnId(1)]));
+        check("is a connection", |watches| {
+            watches.log.add_watcher(ConnId(2))
+        });
     }
 }

@@ -527,7 +527,7 @@ impl WatchTable {
         for path in paths.values() {
             inventory.add(
                 "watches.paths",
-                |it: Watcher| Owner::Conn(it.conn),
+                |watcher: Watcher| Owner::Conn(watcher.conn),
                 &path.watchers,
             );
             inventory.add_unowned_if("watches.paths", path.watchers.is_empty());

@@ -134,7 +134,9 @@ impl CheckSampler {
             return false;
         }
         let requests: usize = service.clients().conns().map(|c| c.queue.len()).sum();
-        let proposed_kib = service.proposer().map_or(0, |it| it.memory_bytes() >> 10);
+        let proposed_kib = service
+            .proposer()
+            .map_or(0, |proposer| proposer.memory_bytes() >> 10);
         let entries = service.database().sessions().len() + requests + proposed_kib;
         self.steps_to_skip = Self::SKIPPED_STEPS_MIN + entries;
         true

@@ -164,7 +164,7 @@ impl FrameQueue {
     }
 
     pub(super) fn check_invariants(&self) -> Result<(), Inconsistency> {
-        let bytes = self.batches.iter().map(|it| it.bytes).sum();
+        let bytes = self.batches.iter().map(|batch| batch.bytes).sum();
         require_eq(
             "the read-ahead is the sum of the batches",
             self.bytes,

@@ -79,7 +79,7 @@ impl Spill {
             || self
                 .chunks
                 .back()
-                .is_some_and(|it| it.len() < it.capacity())
+                .is_some_and(|chunk| chunk.len() < chunk.capacity())
         {
             return true;
         }
@@ -171,7 +171,7 @@ mod tests {
             }
             spill
         });
-        spills.map(|it| it.charge.bytes() >> 10)
+        spills.map(|spill| spill.charge.bytes() >> 10)
     }
 
     #[test]

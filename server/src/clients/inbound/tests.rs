@@ -48,7 +48,7 @@ impl Connection {
         self.socket.extend(bytes);
         self.now = self.now.plus_ms(10);
         let has_socket_event = !self.socket.is_empty() || self.is_closed;
-        let is_woken = |it: &Parked| it.mode != Some(Mode::Stop) && has_socket_event;
+        let is_woken = |parked: &Parked| parked.mode != Some(Mode::Stop) && has_socket_event;
         if self.inbound.reader.as_ref().is_none_or(is_woken) || self.inbound.must_wake_reader() {
             self.read();
         }

@@ -239,7 +239,7 @@ impl Promises {
                 let earlier = self
                     .pending
                     .iter()
-                    .take_while(|it| it.change != Change::Install);
+                    .take_while(|command| command.change != Change::Install);
                 self.pending.truncate(earlier.count());
             }
             LogEvent::EpochsDurable(record) => {
@@ -261,12 +261,13 @@ impl Promises {
     fn acknowledge(&mut self, change: Change, zxid: Zxid) -> Verdict {
         loop {
             let oldest = self.pending.pop_front();
-            if let Some(command) = oldest.filter(|it| it.change == change && it.result.zxid == zxid)
+            if let Some(command) =
+                oldest.filter(|command| command.change == change && command.result.zxid == zxid)
             {
                 self.durable = command.result;
                 return Ok(());
             }
-            let is_append = oldest.is_some_and(|it| it.change == Change::Append);
+            let is_append = oldest.is_some_and(|command| command.change == Change::Append);
             require!(
                 is_append,
                 "commands are reported in order",
@@ -329,7 +330,8 @@ impl Promises {
     }
 
     fn check_complete(&self, found: &Recovered, root: LogState, last: LogState) -> Verdict {
-        let is_kept = last == self.durable || self.pending.iter().any(|it| it.result == last);
+        let is_kept =
+            last == self.durable || self.pending.iter().any(|command| command.result == last);
         require!(
             is_kept,
             "durable commands survive, or the loss is reported",

@@ -179,14 +179,14 @@ mod tests {
     #[test]
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut AttemptQueue)| {
-            let mut it = AttemptQueue::default();
-            it.push(1, ConnId(1));
-            assert_eq!(it.check_invariants(), Ok(()));
-            corrupt(&mut it);
-            assert_violates(it.check_invariants(), words);
+            let mut queue = AttemptQueue::default();
+            queue.push(1, ConnId(1));
+            assert_eq!(queue.check_invariants(), Ok(()));
+            corrupt(&mut queue);
+            assert_violates(queue.check_invariants(), words);
         };
-        check("turn", |it| it.order.clear());
-        check("connection", |it| it.by_conn.clear());
-        check("arrival", |it| it.arrivals.clear());
+        check("turn", |queue| queue.order.clear());
+        check("connection", |queue| queue.by_conn.clear());
+        check("arrival", |queue| queue.arrivals.clear());
     }
 }

@@ -146,10 +146,10 @@ fn check_copy(
     }
     copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
     let mut process = Process::start(&mut copy, recorder)?;
-    process.run_until(|it| it.phase != Phase::Recovering)?;
+    process.run_until(|process| process.phase != Phase::Recovering)?;
     // No later life sees the damage to a settled store, so check here that its repair lasts.
     if machine.is_settled && process.phase == Phase::Unrepaired {
-        process.run_until(|it| it.phase == Phase::Running)?;
+        process.run_until(|process| process.phase == Phase::Running)?;
         check_copy(&copy, PowerLoss::Drop, None, recorder)?;
     }
     recorder.trace.truncate(trace_len);
@@ -336,14 +336,16 @@ impl<'a> Life<'a> {
         let process = &mut self.process;
         process.recorder.note(|| "  the faults end".into());
         process.machine.limit_space(u64::MAX);
-        process.run_until(|it| it.phase == Phase::Running)?;
+        process.run_until(|process| process.phase == Phase::Running)?;
         self.workload.finish(process)?;
-        process.run_until(|it| {
-            it.machine.promises.is_all_durable() && !it.store.snapshot_busy() && !it.is_full
+        process.run_until(|process| {
+            process.machine.promises.is_all_durable()
+                && !process.store.snapshot_busy()
+                && !process.is_full
         })?;
         process.keep_reserve()?;
         let end = process.now.plus_ms(IDLE_MS);
-        process.run_until(|it| it.now >= end)?;
+        process.run_until(|process| process.now >= end)?;
         if process.phase == Phase::Stopped {
             return Ok(());
         }

@@ -111,7 +111,7 @@ fn a_replay_reaches_the_same_disk_as_the_search() {
         let verdict = life::run(&mut machine, seed, &mut Recorder::default());
         let replayed = shrink::replay(&machine.path, &mut Recorder::tracing([].into()));
         assert_eq!(
-            replayed.map(|it| it.disk.files),
+            replayed.map(|machine| machine.disk.files),
             verdict.map(|()| machine.disk.files.clone())
         );
         corpus.insert(machine);
