@@ -251,8 +251,11 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         Event::Probe(_) => {}
         Event::Configuration(configuration) => {
             let voters = |members: &MemberEntries| {
-                let members = members.iter();
-                id_list(members.filter_map(|(id, member)| member.incarnation.map(|_| id)))
+                id_list(
+                    members
+                        .iter()
+                        .filter_map(|(id, member)| member.incarnation.map(|_| id)),
+                )
             };
             let zxid = configuration.zxid;
             let ensemble = configuration.ensemble;

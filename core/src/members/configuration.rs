@@ -195,8 +195,10 @@ impl Configuration {
 
     /// The ids and roles of the incoming members.
     pub fn roles(&self) -> Roles {
-        let members = self.members.iter();
-        members.map(|(id, member)| (*id, member.observes)).collect()
+        self.members
+            .iter()
+            .map(|(id, member)| (*id, member.observes))
+            .collect()
     }
 
     /// True if the replica is a voter. In a joint configuration, it may be on either side.

@@ -116,8 +116,9 @@ impl Member {
             (host.unwrap_or(&self.host), *port)
         });
         let all = [(&self.host, self.port), (&self.host, self.election_port)];
-        let all = all.into_iter().chain(client);
-        all.filter(|(host, _)| !is_wildcard(host))
+        all.into_iter()
+            .chain(client)
+            .filter(|(host, _)| !is_wildcard(host))
             .map(|(host, port)| (host.to_lowercase(), port))
     }
 
@@ -264,8 +265,10 @@ impl Members {
     /// Parses parts of the form `server.N=…` or `N=…`, and ignores `version=…`. Returns `None` if a part is
     /// malformed.
     pub fn parse<'t>(parts: impl IntoIterator<Item = &'t str>) -> Option<Members> {
-        let parts = parts.into_iter().map(str::trim);
-        let parts = parts.filter(|part| !part.is_empty() && !part.starts_with("version="));
+        let parts = parts
+            .into_iter()
+            .map(str::trim)
+            .filter(|part| !part.is_empty() && !part.starts_with("version="));
         let member = |part: &str| {
             let (id, member) = part.split_once('=')?;
             let id = ServerId(id.strip_prefix("server.").unwrap_or(id).parse().ok()?);
@@ -292,8 +295,10 @@ impl Members {
     }
 
     pub fn roles(&self) -> Roles {
-        let members = self.0.iter();
-        members.map(|(id, member)| (*id, member.observes)).collect()
+        self.0
+            .iter()
+            .map(|(id, member)| (*id, member.observes))
+            .collect()
     }
 
     /// The servers whose line uses a host and port twice, or shares one with another line.
@@ -338,8 +343,9 @@ impl Members {
 
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut members = self.0.iter();
-        members.try_for_each(|(id, member)| writeln!(f, "server.{id}={member}"))
+        self.0
+            .iter()
+            .try_for_each(|(id, member)| writeln!(f, "server.{id}={member}"))
     }
 }
 

@@ -57,8 +57,7 @@ impl Expiry {
             listed.take_while(|(path, _)| last.as_ref().is_none_or(|last| *path <= last))
         {
             let mzxid = node.stored().mzxid;
-            let seen = self.unchanged.entry(path.clone());
-            let seen = seen.or_insert((mzxid, now));
+            let seen = self.unchanged.entry(path.clone()).or_insert((mzxid, now));
             if seen.0 != mzxid {
                 *seen = (mzxid, now);
             }

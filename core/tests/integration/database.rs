@@ -63,9 +63,9 @@ impl Model {
     }
 
     fn children(&self, path: &str) -> Vec<String> {
-        let found = self.nodes.keys();
-        let found = found.filter(|p| *p != "/" && Model::parent(p) == path);
-        found
+        self.nodes
+            .keys()
+            .filter(|p| *p != "/" && Model::parent(p) == path)
             .map(|p| p.rsplit_once('/').unwrap().1.to_owned())
             .collect()
     }
@@ -261,9 +261,13 @@ impl Pair {
             }
             Step::Close(session) => {
                 self.model.sessions.remove(session);
-                let own = self.model.nodes.iter();
-                let own = own.filter(|(_, n)| n.owner == *session);
-                let own: Vec<String> = own.map(|(p, _)| p.clone()).collect();
+                let own: Vec<String> = self
+                    .model
+                    .nodes
+                    .iter()
+                    .filter(|(_, n)| n.owner == *session)
+                    .map(|(p, _)| p.clone())
+                    .collect();
                 for path in &own {
                     self.model.delete(path, z);
                 }
@@ -349,8 +353,12 @@ impl Pair {
             );
         }
         for owner in 1..4 {
-            let own = self.model.nodes.iter();
-            let own = own.filter(|(_, n)| n.owner == owner).map(|(p, _)| &p[..]);
+            let own = self
+                .model
+                .nodes
+                .iter()
+                .filter(|(_, n)| n.owner == owner)
+                .map(|(p, _)| &p[..]);
             assert!(tree.ephemerals(SessionId(owner)).map(|p| &**p).eq(own));
         }
         let lists: std::collections::BTreeSet<_> =

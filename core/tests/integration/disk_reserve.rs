@@ -38,8 +38,8 @@ fn large(number: usize) -> Request {
 
 /// Creates znodes until one is rejected. Returns their number.
 fn fill(c: &mut Cluster, at: ServerId, conn: ConnId) -> usize {
-    let mut codes = (0..1000).map(|number| c.error_of(at, conn, 1, &large(number)));
-    codes
+    (0..1000)
+        .map(|number| c.error_of(at, conn, 1, &large(number)))
         .position(|code| code == REJECTED)
         .expect("a write is rejected")
 }
@@ -173,8 +173,11 @@ fn a_server_that_restarts_on_a_full_disk_purges_to_one_snapshot() {
     let conn = c.connect(ONE).0;
     (0..300).for_each(|number| c.expect_ok(ONE, conn, 1, &large(number)));
     let snapshots = |c: &mut Cluster| {
-        let names = c.disk(ONE).files.keys();
-        names.filter(|name| name.starts_with("snap.")).count()
+        c.disk(ONE)
+            .files
+            .keys()
+            .filter(|name| name.starts_with("snap."))
+            .count()
     };
     // Until the high-water mark covers the last batch, recovery needs space for a copy of it.
     c.run(1000);

@@ -81,8 +81,12 @@ impl Leader {
         }
         assert!(self.follower == *self.service.database());
         let sessions = self.follower.sessions();
-        let mut owners = self.follower.tree().owners();
-        assert!(owners.all(|owner| sessions.contains(owner)));
+        assert!(
+            self.follower
+                .tree()
+                .owners()
+                .all(|owner| sessions.contains(owner))
+        );
     }
 }
 

@@ -94,11 +94,13 @@ fn oversized_credentials_end_the_connection() {
 
 /// The limits that the servers have reported as exceeded.
 fn exceeded(c: &Cluster) -> Vec<Limit> {
-    let limits = c.events.iter().filter_map(|(_, event)| match event {
-        Event::Notice(Notice::LimitExceeded(limit, _)) => Some(*limit),
-        _ => None,
-    });
-    limits.collect()
+    c.events
+        .iter()
+        .filter_map(|(_, event)| match event {
+            Event::Notice(Notice::LimitExceeded(limit, _)) => Some(*limit),
+            _ => None,
+        })
+        .collect()
 }
 
 #[test]
@@ -382,8 +384,8 @@ fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
     }
     c.run_until_idle();
     let responses = std::iter::from_fn(|| c.reply(conn)).filter(|(header, _)| header.xid > 0);
-    let reads = responses.filter(|(header, _)| steps.as_bytes()[header.xid as usize - 1] == b'r');
-    reads
+    responses
+        .filter(|(header, _)| steps.as_bytes()[header.xid as usize - 1] == b'r')
         .map(|(header, body)| match header.err {
             0 => Ok(body[4]),
             code => Err(code),
@@ -556,8 +558,10 @@ fn a_flood_of_writes_barely_delays_other_clients() {
         c.run(5_000);
         let leader = c.leader().expect("a leader");
         let servers = (1..=3).map(ServerId);
-        let flooded = servers.clone().find(|id| (*id == leader) == flooded_leader);
-        let flooded = flooded.expect("one of them");
+        let flooded = servers
+            .clone()
+            .find(|id| (*id == leader) == flooded_leader)
+            .expect("one of them");
         let flood: Vec<ConnId> = (0..100)
             .map(|i| {
                 c.client_ip = [10, 0, 1, i % 2].into();

@@ -142,21 +142,25 @@ impl Follower {
     /// Pings the follower, and returns the sessions that it reports as active.
     fn take_report(&mut self) -> Vec<SessionId> {
         self.step(|clients, out| clients.report_activity(out));
-        let reports = self.requests.drain(..).flat_map(|request| match request {
-            ForwardedRequest::Touch { sessions, .. } => sessions,
-            _ => Vec::new(),
-        });
-        reports.collect()
+        self.requests
+            .drain(..)
+            .flat_map(|request| match request {
+                ForwardedRequest::Touch { sessions, .. } => sessions,
+                _ => Vec::new(),
+            })
+            .collect()
     }
 
     fn has_responded(&self) -> bool {
-        let mut outputs = self.outbox.iter();
-        outputs.any(|output| matches!(output, Output::ClientSend { .. }))
+        self.outbox
+            .iter()
+            .any(|output| matches!(output, Output::ClientSend { .. }))
     }
 
     fn has_closed(&self) -> bool {
-        let mut outputs = self.outbox.iter();
-        outputs.any(|output| matches!(output, Output::ClientClose { .. }))
+        self.outbox
+            .iter()
+            .any(|output| matches!(output, Output::ClientClose { .. }))
     }
 
     #[track_caller]

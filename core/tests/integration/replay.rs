@@ -7,11 +7,13 @@ use gamekeeper_core::base::event::Payload;
 use gamekeeper_core::proto::{CreateRequest, WriteRequest};
 
 fn take_delivered(c: &mut Cluster) -> Vec<Payload> {
-    let payloads = c.events.drain(..).filter_map(|(_, event)| match event {
-        Event::Delivered { payload, .. } => Some(payload),
-        _ => None,
-    });
-    payloads.collect()
+    c.events
+        .drain(..)
+        .filter_map(|(_, event)| match event {
+            Event::Delivered { payload, .. } => Some(payload),
+            _ => None,
+        })
+        .collect()
 }
 
 #[test]

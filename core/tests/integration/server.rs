@@ -210,11 +210,15 @@ fn exactly_one_server_audits_the_deletion_of_an_ephemeral_node() {
                 "/closed" => c.expect_ok(server, conn, 2, &CLOSE),
                 _ => c.run(40_000),
             }
-            let lines = c.events.iter().filter_map(|(_, event)| match event {
-                Event::Notice(Notice::Audited(line)) => Some(line.as_str()),
-                _ => None,
-            });
-            let ends: Vec<&str> = lines.filter(|line| line.contains(operation)).collect();
+            let ends: Vec<&str> = c
+                .events
+                .iter()
+                .filter_map(|(_, event)| match event {
+                    Event::Notice(Notice::Audited(line)) => Some(line.as_str()),
+                    _ => None,
+                })
+                .filter(|line| line.contains(operation))
+                .collect();
             let end = format!("session={session}\t{by}\t{operation}\tznode={path}\tresult=success");
             assert_eq!(ends, [end], "{server}");
         }

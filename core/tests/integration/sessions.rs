@@ -294,8 +294,8 @@ fn disconnected_at(prospects: &[(u64, LeaderProspect)]) -> Option<u64> {
             let update = Update::Prospect(*prospect);
             service.update(at(ms), update, &mut out).unwrap();
         }
-        let mut outputs = out.iter();
-        outputs.any(|output| matches!(output, Output::ClientClose { .. }))
+        out.iter()
+            .any(|output| matches!(output, Output::ClientClose { .. }))
     })
 }
 
@@ -676,8 +676,14 @@ fn closes_keep_up_with_clients_that_create_large_sessions() {
     for _ in 0..80 {
         leader.commit(1);
         let tracker = leader.service.proposer().unwrap().sessions();
-        let sessions = leader.service.database().sessions().iter();
-        assert!(sessions.filter(|(id, _)| tracker.is_closing(*id)).count() <= 2);
+        let closing = leader
+            .service
+            .database()
+            .sessions()
+            .iter()
+            .filter(|(id, _)| tracker.is_closing(*id))
+            .count();
+        assert!(closing <= 2);
     }
     assert_eq!(leader.sessions(), 0);
 }
@@ -746,13 +752,17 @@ fn close_during_a_continuous_flood(read: &Request, timeout_ms: i32, events: usiz
         }
     }
     assert_eq!(leader.sessions(), 31);
-    let xids = leader.out.iter().filter_map(|output| match output {
-        Output::ClientSend { conn, frame } if *conn == closing => {
-            Some(ReplyHeader::split(frame).unwrap().0.xid)
-        }
-        _ => None,
-    });
-    xids.filter(|xid| *xid > 0).collect()
+    leader
+        .out
+        .iter()
+        .filter_map(|output| match output {
+            Output::ClientSend { conn, frame } if *conn == closing => {
+                Some(ReplyHeader::split(frame).unwrap().0.xid)
+            }
+            _ => None,
+        })
+        .filter(|xid| *xid > 0)
+        .collect()
 }
 
 #[test]

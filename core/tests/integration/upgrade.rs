@@ -20,10 +20,11 @@ fn write_snapshot(c: &mut Cluster) -> FeatureLevel {
             break;
         }
     }
-    let mut files = c.files(ONE).into_iter().rev();
-    let newest = files.find_map(|(name, bytes)| match read_file(&name, &bytes.into())? {
-        FileContent::Snapshot(body) => Some(body),
-        FileContent::Log(_) => None,
+    let newest = c.files(ONE).into_iter().rev().find_map(|(name, bytes)| {
+        match read_file(&name, &bytes.into())? {
+            FileContent::Snapshot(body) => Some(body),
+            FileContent::Log(_) => None,
+        }
     });
     FeatureLevel::of_snapshot(&newest.expect("there is a snapshot"))
 }

@@ -161,8 +161,10 @@ impl<W: AsyncWrite + Unpin> Clients<W> {
     /// waiting client is in the queue that will wake it.
     pub(crate) fn check_invariants(&self) -> Result<(), Inconsistency> {
         let waiters = |is_frame| {
-            let all = self.awaiting_memory.waiters.iter();
-            all.filter(move |waiter| matches!(waiter.need, Need::Frame(_)) == is_frame)
+            self.awaiting_memory
+                .waiters
+                .iter()
+                .filter(move |waiter| matches!(waiter.need, Need::Frame(_)) == is_frame)
                 .map(|waiter| waiter.conn)
         };
         self.check_queue(

@@ -198,8 +198,10 @@ pub(crate) async fn accept(
     let user: Block = receive(read).await?;
     let proof: Block = receive(read).await?;
     let transcript = failures.throttle(source, clock().mono, || {
-        let login = auth.accepted.get(&user);
-        let login = login.ok_or(AuthError::UnknownUser(peer))?;
+        let login = auth
+            .accepted
+            .get(&user)
+            .ok_or(AuthError::UnknownUser(peer))?;
         let transcript = Transcript::new(login, [hello, reply], &nonce, &dialler_nonce);
         if !transcript.is_proof_valid(Label::DiallerProof, &proof) {
             let user = login.user.clone();

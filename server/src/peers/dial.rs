@@ -26,10 +26,11 @@ pub(crate) fn check_certificate<R: Runtime>(
     peer: ServerId,
     addresses: &[Arc<str>],
 ) -> Result<(), LinkError> {
-    let hosts = addresses
+    let hosts: Vec<&str> = addresses
         .iter()
-        .filter_map(|address| address.rsplit_once(':'));
-    let hosts: Vec<&str> = hosts.map(|(host, _port)| host).collect();
+        .filter_map(|address| address.rsplit_once(':'))
+        .map(|(host, _port)| host)
+        .collect();
     let by_id = format!("server.{peer}");
     let checked = R::check_host(write, &[&hosts[..], &[&by_id]].concat());
     checked.map_err(|named| LinkError::Certificate {
@@ -121,8 +122,9 @@ async fn look_up<R: Runtime>(
 async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
     let runtime = &shared.runtime;
     let known = &shared.known_addresses;
-    let addrs = look_up(runtime, &shared.config, &name).await;
-    let addrs = addrs.unwrap_or_default();
+    let addrs = look_up(runtime, &shared.config, &name)
+        .await
+        .unwrap_or_default();
     let cached = known.get(peer, &name);
     if !addrs.is_empty() && cached.iter().any(|addr| !addrs.contains(addr)) {
         known.set(peer, &name, addrs);
@@ -227,8 +229,11 @@ async fn race_connections<R: Runtime>(
         }));
     }
     poll_fn(|cx| {
-        let mut polls = attempts.iter_mut().map(|attempt| attempt.as_mut().poll(cx));
-        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        attempts
+            .iter_mut()
+            .map(|attempt| attempt.as_mut().poll(cx))
+            .find(Poll::is_ready)
+            .unwrap_or(Poll::Pending)
     })
     .await
 }

@@ -45,8 +45,10 @@ impl PendingLinks {
         } else if self.links.len() > PENDING_MAX {
             let members = lock(&self.members);
             let is_member = |addr: &IpAddr| {
-                let mut members = members.values().flatten();
-                members.any(|member| member.ip().to_canonical() == *addr)
+                members
+                    .values()
+                    .flatten()
+                    .any(|member| member.ip().to_canonical() == *addr)
             };
             let non_member = self.links.iter().position(|(addr, _)| !is_member(addr));
             non_member.or(Some(0))

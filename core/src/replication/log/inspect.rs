@@ -34,7 +34,9 @@ pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
 /// Returns the intact copies of the epoch record. `read` returns the content of a file in the data
 /// directory.
 pub fn read_epochs(read: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<EpochRecord> {
-    let files = [names::EPOCH_A, names::EPOCH_B].into_iter();
-    let copies = files.filter_map(|name| EpochCopy::decode(&read(name)?));
-    copies.map(|copy| copy.record).collect()
+    [names::EPOCH_A, names::EPOCH_B]
+        .into_iter()
+        .filter_map(|name| EpochCopy::decode(&read(name)?))
+        .map(|copy| copy.record)
+        .collect()
 }

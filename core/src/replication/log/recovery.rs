@@ -228,15 +228,19 @@ impl Recovery {
                 RecoveryStage::SmallFilesAndHeaders => {
                     self.stage = RecoveryStage::Snapshots;
                     self.forget_unfinished_segments();
-                    let candidates = self.contents.candidates().into_iter();
-                    self.targets = candidates
+                    self.targets = self
+                        .contents
+                        .candidates()
+                        .into_iter()
                         .map(|(g, z)| ReadTarget::Snapshot(g, z))
                         .collect();
                 }
                 RecoveryStage::Snapshots => {
                     self.stage = RecoveryStage::Segments;
-                    let wanted = self.contents.to_scan().into_iter();
-                    self.targets = wanted
+                    self.targets = self
+                        .contents
+                        .to_scan()
+                        .into_iter()
                         .map(|(id, limit)| ReadTarget::Segment(id, limit))
                         .collect();
                 }
@@ -253,8 +257,10 @@ impl Recovery {
     /// Rejects data that only a later release can read. An uncommitted entry counts too, because
     /// this server may have acknowledged it.
     fn check_level(&self, plan: &RecoveryPlan) -> Result<(), StoreError> {
-        let snapshot = plan.snapshot.iter();
-        let snapshot = snapshot.map(|(_, body)| FeatureLevel::of_snapshot(body));
+        let snapshot = plan
+            .snapshot
+            .iter()
+            .map(|(_, body)| FeatureLevel::of_snapshot(body));
         let levels = snapshot.chain(plan.tail.iter().filter_map(Entry::level));
         let level_max = self.config.level_max;
         match levels.max() {

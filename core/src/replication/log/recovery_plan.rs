@@ -250,8 +250,12 @@ impl DiskContents {
         let scans = self.scans.values().map(|s| s.zxid_max);
         let snapshots = self.snapshots.keys().map(|(_, zxid)| *zxid);
         let mark = self.mark.unwrap_or_default();
-        let zxids = headers.chain(scans).chain(snapshots);
-        zxids.max().unwrap_or_default().max(mark.zxid)
+        headers
+            .chain(scans)
+            .chain(snapshots)
+            .max()
+            .unwrap_or_default()
+            .max(mark.zxid)
     }
 
     /// Computes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the

@@ -110,8 +110,11 @@ pub(super) fn plan_repair(
     steps.extend(replace_file(MARK, names::temp(MARK), mark.file()));
     steps.push(set_aside_later_snapshots(listing, contents, plan));
     steps.extend(open_steps(&header, data));
-    let removals = remove_obsolete(listing, contents, plan).into_iter();
-    steps.extend(removals.map(JobStep::ignore_no_space));
+    steps.extend(
+        remove_obsolete(listing, contents, plan)
+            .into_iter()
+            .map(JobStep::ignore_no_space),
+    );
 
     // If this attempt fails, the next attempt deletes these temporary files.
     listing.temps = vec![
@@ -172,8 +175,10 @@ fn remove_obsolete(
     let kept = |id: &u64| plan.closed.iter().any(|c| c.id == *id);
     let segments = listing.segments.keys().filter(|id| !kept(id));
     let snapshots = kept_snapshots(contents, plan);
-    let obsolete = contents.snapshots.keys();
-    let obsolete = obsolete.filter(|key| !snapshots.contains(key) && !is_ahead_of_log(key, plan));
+    let obsolete = contents
+        .snapshots
+        .keys()
+        .filter(|key| !snapshots.contains(key) && !is_ahead_of_log(key, plan));
     let segments = segments.map(|id| names::segment(*id));
     let obsolete = obsolete.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
     // The new segment supersedes an intact active segment, and those of failed attempts.
@@ -195,8 +200,9 @@ fn remove_obsolete(
 }
 
 fn kept_snapshots(contents: &DiskContents, plan: &RecoveryPlan) -> BTreeSet<(u64, Zxid)> {
-    let found = contents.snapshots.iter();
-    found
+    contents
+        .snapshots
+        .iter()
         .filter(|((generation, _), good)| *generation == plan.generation && **good)
         .map(|(key, _)| *key)
         .collect()

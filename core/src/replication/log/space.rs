@@ -208,9 +208,12 @@ impl SpaceMonitor {
 
     /// Updates [`SpaceMonitor::is_tight`]. Returns true if it has become true.
     pub fn update_tight(&mut self, usage: Usage) -> bool {
-        let mut volumes = self.headroom(usage).into_iter().flatten();
         !self.is_stale
-            && volumes.any(Headroom::is_tight)
+            && self
+                .headroom(usage)
+                .into_iter()
+                .flatten()
+                .any(Headroom::is_tight)
             && std::mem::replace(&mut self.tight_checks, TIGHT_CHECKS) == 0
     }
 
@@ -358,8 +361,7 @@ mod tests {
                 |free_bytes| (free_bytes, Some(volume(u64::MAX))),
                 |free_bytes| (u64::MAX, Some(volume(free_bytes))),
             ] {
-                let spaces = (0..40_000_u64).step_by(100).map(volumes);
-                let mut monitors = spaces.map(|(free_bytes, log)| monitor(sizes, free_bytes, log));
+                let mut monitors = (0..40_000_u64).step_by(100).map(volumes).map(|(free_bytes, log)| monitor(sizes, free_bytes, log));
                 let mut least = monitors.find(|candidate| candidate.is_ample(usage)).expect("ample space");
                 prop_assert!(!least.update_tight(usage));
             }

@@ -395,8 +395,11 @@ impl Store {
         if !ready.report.epochs.has_lost_data {
             running.corrupt.clear();
         }
-        let snapshot = ready.report.snapshot.as_ref();
-        running.space.snapshot_bytes = snapshot.map_or(0, |(_, body)| body.len() as u64);
+        running.space.snapshot_bytes = ready
+            .report
+            .snapshot
+            .as_ref()
+            .map_or(0, |(_, body)| body.len() as u64);
         running.mark.durable(running.log.durable_end().0, now);
         running.retire(&mut self.jobs, out);
         self.phase = StorePhase::Running(Box::new(running));

@@ -124,8 +124,10 @@ impl Audit {
             None => server.clone(),
         };
         let ended = by_leader || applied.closed_session.is_some();
-        let deleted = applied.events.iter();
-        let deleted = deleted.filter(|event| ended && event.kind == EventType::NodeDeleted);
+        let deleted = applied
+            .events
+            .iter()
+            .filter(|event| ended && event.kind == EventType::NodeDeleted);
         let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
         let deleted = deleted.map(|event| line(operation, &event.path, "", true));
         let written = write.map_or_else(Vec::new, |(_, write)| {
@@ -153,8 +155,8 @@ struct Users<'a> {
 
 impl Users<'_> {
     fn of(write: &ForwardedWrite) -> Users<'_> {
-        let all = write.identities.iter();
-        let (supers, others): (Vec<&Id>, Vec<&Id>) = all.partition(|id| id.scheme == "super");
+        let (supers, others): (Vec<&Id>, Vec<&Id>) =
+            write.identities.iter().partition(|id| id.scheme == "super");
         let name = |id: &Id| match &*id.scheme {
             // A comma would start another name in the list.
             "digest" => sanitise(
@@ -219,8 +221,10 @@ fn lines<'a>(request: &'a WriteRequest, result: &'a Result<Response, ErrorCode>)
         (WriteRequest::Multi(ops), Ok(Response::Multi(results)))
             if !matches!(results.first(), Some(MultiResult::Error { .. })) =>
         {
-            let parts = ops.iter().zip(results);
-            parts.filter_map(|(op, result)| part(op, result)).collect()
+            ops.iter()
+                .zip(results)
+                .filter_map(|(op, result)| part(op, result))
+                .collect()
         }
         (WriteRequest::Multi(_), _) => {
             let line = "operation=multiOperation\tresult=failure";

@@ -102,8 +102,11 @@ impl ClientConnections {
     pub(crate) fn check_invariants(&self, database: &Database) -> Result<(), Inconsistency> {
         let conns = &self.conns;
         let select = |test: fn(&Conn) -> bool| -> Vec<ConnId> {
-            let selected = conns.iter().filter(|(_, c)| test(c));
-            selected.map(|(conn, _)| *conn).collect()
+            conns
+                .iter()
+                .filter(|(_, c)| test(c))
+                .map(|(conn, _)| *conn)
+                .collect()
         };
         let exists = |conn: &ConnId| conns.contains_key(conn);
         conns.check_invariants()?;

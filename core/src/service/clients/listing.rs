@@ -13,18 +13,18 @@ impl ClientConnections {
 
     /// The connection that follows `after`, or the first one.
     pub fn conn_after(&self, after: Option<ConnId>) -> Option<(ConnId, &Conn)> {
-        let mut rest = self
-            .conns
-            .range((after.map_or(Unbounded, Excluded), Unbounded));
-        rest.next().map(|(conn, c)| (*conn, c))
+        self.conns
+            .range((after.map_or(Unbounded, Excluded), Unbounded))
+            .next()
+            .map(|(conn, c)| (*conn, c))
     }
 
     /// The connected session that follows `after`, or the first one, with its connection.
     pub fn session_after(&self, after: Option<SessionId>) -> Option<(SessionId, ConnId)> {
-        let mut rest = self
-            .conns
+        self.conns
             .sessions()
-            .range((after.map_or(Unbounded, Excluded), Unbounded));
-        rest.next().map(|(session, conn)| (*session, *conn))
+            .range((after.map_or(Unbounded, Excluded), Unbounded))
+            .next()
+            .map(|(session, conn)| (*session, *conn))
     }
 }

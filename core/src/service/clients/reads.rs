@@ -194,8 +194,9 @@ fn read(
         }
         ReadRequest::GetChildren(r) | ReadRequest::GetChildren2(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
-            let names = tree.child_names_within(node, context.capacity.measured_bytes);
-            let names = names.ok_or(context.capacity.beyond_measure())?;
+            let names = tree
+                .child_names_within(node, context.capacity.measured_bytes)
+                .ok_or(context.capacity.beyond_measure())?;
             let bytes: usize = names.iter().map(|name| 4 + name.len()).sum();
             context.check_capacity(bytes)?;
             context.watch(r, WatchKind::Child)?;
@@ -242,9 +243,12 @@ fn read(
             };
             let visit =
                 |path: &&Arc<str>| tree.meter().charge(work::VISIT + work::scan(path.len()));
-            let paths = tree.ephemerals(context.session).inspect(visit);
-            let paths = paths.filter(|path| path.starts_with(prefix)).cloned();
-            let paths: Vec<Arc<str>> = paths.collect();
+            let paths: Vec<Arc<str>> = tree
+                .ephemerals(context.session)
+                .inspect(visit)
+                .filter(|path| path.starts_with(prefix))
+                .cloned()
+                .collect();
             context.check_capacity(paths.iter().map(|path| 4 + path.len()).sum())?;
             Response::GetEphemerals { paths }
         }

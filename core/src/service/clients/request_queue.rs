@@ -654,8 +654,12 @@ impl RequestQueue {
 
     /// Drops everything but the writes, which still take effect after the client has disconnected.
     pub fn retain_writes(&mut self) {
-        let passed = self.requests.iter().take(self.passed);
-        self.passed = passed.filter(|request| request.is_write()).count();
+        self.passed = self
+            .requests
+            .iter()
+            .take(self.passed)
+            .filter(|request| request.is_write())
+            .count();
         self.barrier = 0;
         self.reserved_bytes = 0;
         self.needs_capacity = false;

@@ -193,8 +193,10 @@ impl OutstandingChanges {
     ) -> impl Iterator<Item = &'a Arc<str>> {
         let unchanged = move |path: &&Arc<str>| self.last_change(path).is_none();
         let from = (owner, Arc::from(""));
-        let created = self.ephemerals.range(from..);
-        let created = created.take_while(move |(session, _)| *session == owner);
+        let created = self
+            .ephemerals
+            .range(from..)
+            .take_while(move |(session, _)| *session == owner);
         tree.ephemerals(owner)
             .filter(unchanged)
             .chain(created.map(|(_, path)| path))
@@ -466,8 +468,7 @@ mod tests {
                     0 => {
                         draft.undo();
                         let versions = |records: &HashTable<(Arc<str>, LastChange)>| {
-                            let last = records.iter().map(|(path, (last, _))| (path.clone(), *last));
-                            last.collect::<BTreeSet<_>>()
+                            records.iter().map(|(path, (last, _))| (path.clone(), *last)).collect::<BTreeSet<_>>()
                         };
                         prop_assert_eq!(versions(&before), versions(&outstanding.records));
                     }
@@ -477,11 +478,9 @@ mod tests {
                     outstanding.applied(Zxid(zxid.0 / 2));
                 }
                 for owner in [1, 2].map(SessionId) {
-                    let records = outstanding.records.iter();
-                    let owned = records.filter(|(_, (_, record))| {
+                    let owned: BTreeSet<Arc<str>> = outstanding.records.iter().filter(|(_, (_, record))| {
                         record.as_ref().is_some_and(|record| record.owner == owner)
-                    });
-                    let owned: BTreeSet<Arc<str>> = owned.map(|(path, _)| path.clone()).collect();
+                    }).map(|(path, _)| path.clone()).collect();
                     let found = outstanding.ephemerals(&tree, owner).cloned();
                     prop_assert_eq!(found.collect::<BTreeSet<_>>(), owned);
                 }

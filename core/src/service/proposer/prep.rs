@@ -115,8 +115,11 @@ fn close_session(draft: &mut Draft<'_>, session: SessionId) -> Txn {
         bytes += 2 * (CHANGE_BYTES + path.len());
         is_first || bytes <= bytes_max
     };
-    let paths = draft.ephemerals(session).take_while(has_capacity);
-    let mut paths: Vec<Arc<str>> = paths.cloned().collect();
+    let mut paths: Vec<Arc<str>> = draft
+        .ephemerals(session)
+        .take_while(has_capacity)
+        .cloned()
+        .collect();
     paths.sort();
     // Large nodes and deep paths make a batch smaller.
     paths.retain(|path| {

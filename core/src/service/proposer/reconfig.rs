@@ -215,9 +215,10 @@ fn joint(
         member.is_requested |= member.line.as_ref() != Some(line);
         member.line = Some(line.clone());
     }
-    let lines = joint.members.iter();
     let lines = Members(
-        lines
+        joint
+            .members
+            .iter()
             .filter_map(|(id, member)| Some((*id, member.line.clone()?)))
             .collect(),
     );
@@ -236,8 +237,11 @@ fn parse(current: &Configuration, request: &ReconfigRequest) -> Option<(Roles, M
         let all = Members::parse(parts(&request.members))?;
         return Some((all.roles(), all));
     }
-    let members = current.members.iter();
-    let mut observes: BTreeMap<_, _> = members.map(|(id, member)| (*id, member.observes)).collect();
+    let mut observes: BTreeMap<_, _> = current
+        .members
+        .iter()
+        .map(|(id, member)| (*id, member.observes))
+        .collect();
     for leaving in parts(&request.leaving)
         .map(str::trim)
         .filter(|id| !id.is_empty())

@@ -66,17 +66,15 @@ impl SessionTable {
 
     /// The entry of [`SessionTable::iter`] that follows `after`, or the first one.
     pub fn session_after(&self, after: Option<SessionId>) -> Option<(SessionId, u32)> {
-        let mut rest = self
-            .sessions
-            .range((after.map_or(Unbounded, Excluded), Unbounded));
-        rest.next()
+        self.sessions
+            .range((after.map_or(Unbounded, Excluded), Unbounded))
+            .next()
             .map(|(session, open)| (*session, open.timeout_ms))
     }
 
     /// Like [`SessionTable::iter`], with the stored passwords.
     pub fn stored(&self) -> impl Iterator<Item = StoredSession> + '_ {
-        let sessions = self.sessions.iter();
-        sessions.map(|(session, open)| StoredSession {
+        self.sessions.iter().map(|(session, open)| StoredSession {
             id: *session,
             timeout_ms: open.timeout_ms,
             password: open.password,

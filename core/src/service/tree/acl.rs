@@ -146,9 +146,12 @@ impl AclTable {
             (perms, &id.scheme, &id.id).hash(&mut hasher);
         }
         let key = hasher.finish();
-        let candidates = self.lists.range((key, 0)..=(key, u64::MAX));
-        let mut candidates = candidates.map(|(_, (list, _))| list);
-        let known = candidates.find(|list| *list.entries == *entries).cloned();
+        let known = self
+            .lists
+            .range((key, 0)..=(key, u64::MAX))
+            .map(|(_, (list, _))| list)
+            .find(|list| *list.entries == *entries)
+            .cloned();
         let list = known.unwrap_or_else(|| {
             self.last_serial += 1;
             Arc::new(AclList {
@@ -162,8 +165,10 @@ impl AclTable {
 
     /// Counts another use of a list that this table has created.
     pub fn share(&mut self, list: Arc<AclList>) -> Arc<AclList> {
-        let entry = self.lists.entry((list.key, list.serial));
-        let (_, uses) = entry.or_insert_with(|| (list.clone(), 0));
+        let (_, uses) = self
+            .lists
+            .entry((list.key, list.serial))
+            .or_insert_with(|| (list.clone(), 0));
         if *uses == 0 {
             self.distinct_bytes += list.encoded_bytes();
         }

@@ -232,9 +232,12 @@ impl DataTree {
     /// function is slower because it validates every name as UTF-8, so do not use it to serve a
     /// client.
     pub fn child_names(&self, node: &Node) -> Vec<&str> {
-        let names = self.child_names_within(node, usize::MAX).into_iter();
         let text = |name| str::from_utf8(name).expect("paths are valid UTF-8");
-        names.flatten().map(text).collect()
+        self.child_names_within(node, usize::MAX)
+            .into_iter()
+            .flatten()
+            .map(text)
+            .collect()
     }
 
     /// A session's ephemeral nodes, in order of their paths.
@@ -258,8 +261,9 @@ impl DataTree {
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Node)> + use<'a> {
         let after = (Bound::Excluded(path.clone()), Bound::Unbounded);
         let node = |path| self.get(path).expect("every expiring node is in the tree");
-        let paths = self.expiring.range(after);
-        paths.map(move |path| (path, node(path)))
+        self.expiring
+            .range(after)
+            .map(move |path| (path, node(path)))
     }
 
     /// Sessions that own ephemeral nodes.
@@ -358,8 +362,10 @@ impl DataTree {
             self.expiring.remove(node.path());
         }
         if node.is_ephemeral() {
-            let owned = self.ephemerals.get_mut(&node.stat.session());
-            let owned = owned.expect("every ephemeral node is listed for its owner");
+            let owned = self
+                .ephemerals
+                .get_mut(&node.stat.session())
+                .expect("every ephemeral node is listed for its owner");
             owned.remove(node.path());
             if owned.is_empty() {
                 self.ephemerals.remove(&node.stat.session());
@@ -472,8 +478,9 @@ impl TxnApplier<'_> {
         if &**path == path::ROOT {
             return Err(self.error("the node exists", path));
         }
-        let above = path::parent(path).and_then(|above| self.tree.nodes.find(above));
-        let above = above.ok_or_else(|| self.error("the parent is missing", path))?;
+        let above = path::parent(path)
+            .and_then(|above| self.tree.nodes.find(above))
+            .ok_or_else(|| self.error("the parent is missing", path))?;
         let under = self.tree.edit(above, |parent| {
             if parent.is_ephemeral() {
                 return Err("the parent is ephemeral");
@@ -517,8 +524,9 @@ impl TxnApplier<'_> {
         if self.tree.nodes[n].child_count() > 0 {
             return Err(self.error("the node has children", path));
         }
-        let above = path::parent(path).and_then(|above| self.tree.nodes.find(above));
-        let above = above.expect("a node's parent exists");
+        let above = path::parent(path)
+            .and_then(|above| self.tree.nodes.find(above))
+            .expect("a node's parent exists");
         let node = self.tree.remove(above, n);
         self.tree.count_change(path, Some(Usage::of(&node)), None);
         let zxid = self.header.zxid;

@@ -132,8 +132,7 @@ pub fn quota_path(node: &str) -> Option<&str> {
 
 #[inline]
 fn limited_by<'p>(node: &'p str, name: &str) -> Option<&'p str> {
-    let limited = node.strip_prefix(path::QUOTA)?;
-    let limited = limited.strip_suffix(name)?;
+    let limited = node.strip_prefix(path::QUOTA)?.strip_suffix(name)?;
     let own = limited.strip_prefix(path::ZOOKEEPER);
     let is_own = own.is_some_and(|own| own.is_empty() || own.starts_with('/'));
     let depth = limited.matches('/').count();
@@ -157,10 +156,12 @@ impl QuotaNode<'_> {
         if !rest.is_empty() && !rest.starts_with('/') {
             return None;
         }
-        let names = rest.split('/').skip(1);
-        let directories =
-            names.take_while(|name| !["zookeeper_limits", "zookeeper_stats"].contains(name));
-        let end: usize = directories.map(|name| 1 + name.len()).sum();
+        let end: usize = rest
+            .split('/')
+            .skip(1)
+            .take_while(|name| !["zookeeper_limits", "zookeeper_stats"].contains(name))
+            .map(|name| 1 + name.len())
+            .sum();
         Some(QuotaNode {
             limited: if end == 0 { path::ROOT } else { &rest[..end] },
             is_content: end < rest.len(),
@@ -217,8 +218,9 @@ impl DataTree {
     }
 
     fn at_and_below(&self, path: &str) -> impl Iterator<Item = &Node> {
-        let node = self.get(path).into_iter();
-        node.flat_map(|node| once(node).chain(self.nodes.below(node)))
+        self.get(path)
+            .into_iter()
+            .flat_map(|node| once(node).chain(self.nodes.below(node)))
     }
 
     /// Updates quota usage for a changed node. `old` and `new` are the node's own usage before and
@@ -266,10 +268,11 @@ impl DataTree {
     /// Recomputes the usage of every quota after the tree was loaded, because ZooKeeper and other
     /// versions of this server may have stored different numbers.
     pub(super) fn count_all(&mut self) {
-        let nodes = self.at_and_below(path::QUOTA);
-        let limited = nodes.filter_map(|node| limited_path(node.path()));
-        let usages = limited.map(|path| (path.into(), self.usage_of_subtree(path)));
-        let usages: Usages = usages.collect();
+        let usages: Usages = self
+            .at_and_below(path::QUOTA)
+            .filter_map(|node| limited_path(node.path()))
+            .map(|path| (path.into(), self.usage_of_subtree(path)))
+            .collect();
         self.usages.clear();
         for (counted, usage) in usages {
             self.set_usage(counted, usage);
@@ -319,9 +322,10 @@ mod tests {
 
     /// Recomputes all usage, attributing each node to every path above it with a `zookeeper_stats`.
     fn expected(tree: &DataTree) -> BTreeMap<String, Usage> {
-        let nodes = tree.nodes().into_iter();
-        let limited = nodes.filter_map(|node| limited_path(node.path()));
-        let mut usages: BTreeMap<String, Usage> = limited
+        let mut usages: BTreeMap<String, Usage> = tree
+            .nodes()
+            .into_iter()
+            .filter_map(|node| limited_path(node.path()))
             .map(|path| (path.into(), Usage::default()))
             .collect();
         for node in tree.nodes() {

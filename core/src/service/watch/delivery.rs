@@ -171,8 +171,10 @@ impl EventLog {
     /// Increments the log's reference count for an event's ACL. Returns the size of the ACL in
     /// bytes, or 0 if the log already holds that ACL.
     fn hold_acl(&mut self, acl: &AclList) -> usize {
-        let entry = self.acls.entry(acl.serial());
-        let (events, bytes) = entry.or_insert((0, acl.memory_bytes()));
+        let (events, bytes) = self
+            .acls
+            .entry(acl.serial())
+            .or_insert((0, acl.memory_bytes()));
         *events += 1;
         let added = if *events == 1 { *bytes } else { 0 };
         self.acl_bytes += added;
@@ -454,8 +456,11 @@ impl WatchTable {
         let first = if paths.len() <= index.len() {
             paths.iter().filter_map(|id| next_in(index.get(id)?)).min()
         } else {
-            let watched = index.iter().filter(|(id, _)| paths.contains(*id));
-            watched.filter_map(|(_, numbers)| next_in(numbers)).min()
+            index
+                .iter()
+                .filter(|(id, _)| paths.contains(*id))
+                .filter_map(|(_, numbers)| next_in(numbers))
+                .min()
         };
         let next = first.unwrap_or(self.log.end());
         Cursor { next, misses: 0 }
@@ -500,8 +505,13 @@ impl WatchTable {
         }
         let lag_max = self.log.lag(self.log.event(self.log.first)) / 8 * 7;
         let is_late = |log: &EventLog, conn| log.lag(log.event(log.behind[&conn].next)) > lag_max;
-        let all = self.log.behind.keys().copied();
-        let mut late: Vec<ConnId> = all.filter(|conn| is_late(&self.log, *conn)).collect();
+        let mut late: Vec<ConnId> = self
+            .log
+            .behind
+            .keys()
+            .copied()
+            .filter(|conn| is_late(&self.log, *conn))
+            .collect();
         late.sort_by_cached_key(|conn| self.search_lookups(*conn));
         let end = self.meter.spent().saturating_add(budget);
         late.retain(|&conn| {

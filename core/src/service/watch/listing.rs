@@ -19,17 +19,18 @@ pub struct ListedWatch<'a> {
 impl WatchTable {
     /// The watch that follows `after`, or the first one, ordered by path and then by connection.
     pub fn watch_after(&self, after: Option<(PathId, ConnId)>) -> Option<ListedWatch<'_>> {
-        let mut paths = self.paths.range(after.map_or(0, |(id, _)| id)..);
-        paths.find_map(|(&id, watched)| {
-            let watchers = &watched.watchers;
-            let next = watchers.partition_point(|watcher| Some((id, watcher.conn)) <= after);
-            watchers.get(next).map(|watcher| ListedWatch {
-                id,
-                path: &watched.path,
-                conn: watcher.conn,
-                is_data: watcher.modes.has(Modes::IN_DATA),
+        self.paths
+            .range(after.map_or(0, |(id, _)| id)..)
+            .find_map(|(&id, watched)| {
+                let watchers = &watched.watchers;
+                let next = watchers.partition_point(|watcher| Some((id, watcher.conn)) <= after);
+                watchers.get(next).map(|watcher| ListedWatch {
+                    id,
+                    path: &watched.path,
+                    conn: watcher.conn,
+                    is_data: watcher.modes.has(Modes::IN_DATA),
+                })
             })
-        })
     }
 
     /// Returns a connection's next watch after the path `after`, or its first watch if `after` is

@@ -362,8 +362,10 @@ impl WatchTable {
             refund += RECURSIVE_WATCH_BYTES;
             self.bytes -= RECURSIVE_WATCH_BYTES;
         }
-        let client = self.clients.get_mut(&conn);
-        let client = client.expect("a watcher's connection is registered");
+        let client = self
+            .clients
+            .get_mut(&conn)
+            .expect("a watcher's connection is registered");
         if after == Modes(0) && !self.deferred.contains(conn, id) {
             self.meter.charge(work::CHANGE);
             watchers.remove(at);
@@ -372,8 +374,10 @@ impl WatchTable {
             self.bytes -= WATCH_BYTES;
         }
         client.bytes -= refund;
-        let of_addr = self.addr_bytes.get_mut(&client.addr);
-        let of_addr = of_addr.expect("a watcher's address is accounted for");
+        let of_addr = self
+            .addr_bytes
+            .get_mut(&client.addr)
+            .expect("a watcher's address is accounted for");
         *of_addr -= refund;
         if *of_addr == 0 {
             self.addr_bytes.remove(&client.addr);

@@ -41,11 +41,12 @@ impl MemDisk {
         } else {
             self.capacity
         };
-        let files = self
+        let used: u64 = self
             .files
             .iter()
-            .filter(|(name, _)| is_apart(name) == is_apart(file));
-        let used: u64 = files.map(|(_, bytes)| bytes.len() as u64).sum();
+            .filter(|(name, _)| is_apart(name) == is_apart(file))
+            .map(|(_, bytes)| bytes.len() as u64)
+            .sum();
         let total_bytes = capacity.unwrap_or(1 << 40);
         Volume {
             free_bytes: total_bytes.saturating_sub(used),
@@ -376,8 +377,11 @@ impl Cluster {
 
     /// The links of a server.
     pub fn links(&self, id: ServerId) -> Vec<LinkId> {
-        let own = self.links.keys().filter(|(server, _)| *server == id);
-        own.map(|(_, link)| *link).collect()
+        self.links
+            .keys()
+            .filter(|(server, _)| *server == id)
+            .map(|(_, link)| *link)
+            .collect()
     }
 
     pub fn server(&self, id: ServerId) -> &Server {
@@ -390,14 +394,18 @@ impl Cluster {
     /// The established leader.
     pub fn leader(&self) -> Option<ServerId> {
         let leads = |server: &Server| matches!(server.role(), Role::Leading { .. });
-        let mut hosts = self.hosts.iter();
-        hosts.find_map(|(id, host)| host.server.as_ref().is_some_and(leads).then_some(*id))
+        self.hosts
+            .iter()
+            .find_map(|(id, host)| host.server.as_ref().is_some_and(leads).then_some(*id))
     }
 
     /// All servers except this one.
     pub fn others(&self, id: ServerId) -> Vec<ServerId> {
-        let ids = self.hosts.keys().copied();
-        ids.filter(|other| *other != id).collect()
+        self.hosts
+            .keys()
+            .copied()
+            .filter(|other| *other != id)
+            .collect()
     }
 
     /// Handles all queued inputs and their consequences without advancing the clock.
@@ -423,8 +431,9 @@ impl Cluster {
 
     /// The next server whose timer is due at or before `end`, and when.
     fn next_timer(&self, end: Mono) -> Option<(Mono, ServerId)> {
-        let running = self.hosts.iter();
-        let next = running
+        let next = self
+            .hosts
+            .iter()
             .filter(|(id, _)| !self.paused.contains_key(id))
             .filter_map(|(id, h)| Some((h.server.as_ref()?.deadline()?, *id)))
             .min();

@@ -52,13 +52,20 @@ fn fixture_with_two_snapshots() -> StoreFixture {
 }
 
 fn files(fixture: &StoreFixture) -> Vec<(String, usize)> {
-    let listing = fixture.disk.listing().into_iter();
-    listing.map(|(file, len)| (file, len as usize)).collect()
+    fixture
+        .disk
+        .listing()
+        .into_iter()
+        .map(|(file, len)| (file, len as usize))
+        .collect()
 }
 
 fn names_with(fixture: &StoreFixture, prefix: &str) -> Vec<String> {
-    let names = files(fixture).into_iter().map(|(file, _)| file);
-    names.filter(|file| file.starts_with(prefix)).collect()
+    files(fixture)
+        .into_iter()
+        .map(|(file, _)| file)
+        .filter(|file| file.starts_with(prefix))
+        .collect()
 }
 
 fn remove_all(fixture: &mut StoreFixture, prefix: &str) {
@@ -68,8 +75,9 @@ fn remove_all(fixture: &mut StoreFixture, prefix: &str) {
 }
 
 fn contents(fixture: &StoreFixture) -> Vec<(Vec<u8>, String)> {
-    let names = files(fixture).into_iter().map(|(file, _)| file);
-    names
+    files(fixture)
+        .into_iter()
+        .map(|(file, _)| file)
         .map(|file| (fixture.disk.bytes(&file), file))
         .collect()
 }
@@ -87,8 +95,8 @@ fn records(fixture: &StoreFixture) -> BTreeSet<Zxid> {
 
 /// The name of the newest segment, and its length without the trailing zeroes.
 fn newest_segment(fixture: &StoreFixture) -> (String, usize) {
-    let mut segments = files(fixture).into_iter();
-    let (name, _) = segments
+    let (name, _) = files(fixture)
+        .into_iter()
         .rfind(|f| f.0.starts_with("log."))
         .expect("a segment");
     let written = fixture.disk.bytes(&name).iter().rposition(|b| *b != 0);
@@ -327,8 +335,10 @@ fn recovery_of_a_corrupt_log_survives_power_losses() {
 #[test]
 fn a_corrupt_newest_snapshot_loses_nothing() {
     let fixture = fixture_with_mark();
-    let snapshots = files(&fixture).into_iter();
-    let newest = snapshots.rev().find(|f| f.0.starts_with("snap."));
+    let newest = files(&fixture)
+        .into_iter()
+        .rev()
+        .find(|f| f.0.starts_with("snap."));
     let (file, len) = newest.expect("a snapshot");
     for at in (0..len).step_by(11) {
         let mut corrupt = fixture.clone();
@@ -533,10 +543,10 @@ fn the_high_water_mark_reveals_a_lost_log_tail() {
 #[test]
 fn a_misdirected_write_is_detected_at_both_positions() {
     let fixture = fixture_with_mark();
-    let segments = files(&fixture)
+    let segments: Vec<(String, usize)> = files(&fixture)
         .into_iter()
-        .filter(|f| f.0.starts_with("log."));
-    let segments: Vec<(String, usize)> = segments.collect();
+        .filter(|f| f.0.starts_with("log."))
+        .collect();
     let mut rng = Prng(5);
     for (target, target_len) in &segments {
         for (source, source_len) in &segments {

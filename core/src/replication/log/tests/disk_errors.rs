@@ -59,8 +59,10 @@ fn permission_denied_is_not_treated_as_corruption() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
     let files = |fixture: &StoreFixture| {
-        let listing = fixture.disk.listing().into_iter();
-        listing
+        fixture
+            .disk
+            .listing()
+            .into_iter()
             .map(|(file, _)| (fixture.disk.bytes(&file), file))
             .collect::<Vec<_>>()
     };

@@ -84,8 +84,12 @@ fn restart_on_a_tight_disk(fixture: &mut StoreFixture) {
 #[test]
 fn a_repair_is_not_retried_once_its_segment_exists() {
     let newest_segment = |fixture: &StoreFixture| {
-        let mut files = fixture.disk.listing().into_iter().map(|(file, _)| file);
-        files.rfind(|file| matches!(names::parse(file), names::FileKind::Segment(_)))
+        fixture
+            .disk
+            .listing()
+            .into_iter()
+            .map(|(file, _)| file)
+            .rfind(|file| matches!(names::parse(file), names::FileKind::Segment(_)))
     };
     let mut before = StoreFixture::new(1);
     before.complete(&[Epochs, Append(5)]);
@@ -107,8 +111,13 @@ fn a_repair_is_not_retried_once_its_segment_exists() {
 }
 
 fn newest_file(fixture: &StoreFixture, prefix: &str) -> String {
-    let mut files = fixture.disk.listing().into_iter().map(|(file, _)| file);
-    files.rfind(|file| file.starts_with(prefix)).unwrap()
+    fixture
+        .disk
+        .listing()
+        .into_iter()
+        .map(|(file, _)| file)
+        .rfind(|file| file.starts_with(prefix))
+        .unwrap()
 }
 
 /// Corrupts the first record of the newest segment, and restarts the process. Recovery restarts the

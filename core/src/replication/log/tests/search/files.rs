@@ -36,8 +36,9 @@ impl Kind {
 
     /// The names of this kind in a listing, oldest first.
     pub fn select(self, listing: &[(String, u64)]) -> Vec<String> {
-        let names = listing.iter().map(|(name, _)| name);
-        names
+        listing
+            .iter()
+            .map(|(name, _)| name)
             .filter(|name| Kind::of(name) == self)
             .cloned()
             .collect()
@@ -122,8 +123,8 @@ pub fn check_chain(disk: &TestDisk) -> Verdict {
 
 /// The size of all segments.
 pub fn log_bytes(disk: &TestDisk) -> u64 {
-    let files = disk.listing().into_iter();
-    files
+    disk.listing()
+        .into_iter()
         .filter(|(name, _)| Kind::of(name) == Kind::Segment)
         .map(|(_, len)| len)
         .sum()
