@@ -53,8 +53,6 @@ mod version;
 mod writer;
 
 #[cfg(test)]
-mod testdisk;
-#[cfg(test)]
 mod tests;
 
 pub use inspect::{FileContent, read_epochs, read_file};

@@ -232,7 +232,7 @@ impl ClientConnections {
 mod tests {
     use super::*;
     use crate::base::{Now, Outbox};
-    use crate::service::fixture::{HANDSHAKING, leader};
+    use crate::service::testing::{HANDSHAKING, leader};
 
     #[test]
     fn a_requeued_handshake_keeps_its_requested_session() {

@@ -159,8 +159,8 @@ mod tests {
     use super::*;
     use crate::base::{Outbox, SessionId, Zxid};
     use crate::service::clients::gate::FrameKind;
-    use crate::service::fixture::{HANDSHAKING, IDLE, WRITER, assert_reported};
     use crate::service::forwarding::RequestId;
+    use crate::service::testing::{HANDSHAKING, IDLE, WRITER, assert_reported};
     use bytes::Bytes;
 
     #[track_caller]

@@ -6,7 +6,7 @@ use crate::base::disk::{DiskDone, DiskOp, DiskValue};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, FileKind};
-use crate::replication::log::testdisk::{PowerLoss, Prng};
+use crate::replication::log::tests::disk::{PowerLoss, Prng};
 use crate::replication::log::{Entry, LogCommand, LogEvent, StoreEvent, StoreOut};
 use bytes::Bytes;
 

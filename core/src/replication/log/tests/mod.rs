@@ -2,6 +2,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | `disk` | a simulated disk with faults and power losses |
 //! | `promises` | what the store has promised, and the check of each event against that |
 //! | `search` | a seeded search through commands, faults and restarts |
 //! | `fixture` | a store and its disk, for the scripted tests below |
@@ -12,6 +13,7 @@
 
 mod commands;
 mod corruption;
+mod disk;
 mod disk_errors;
 mod fixture;
 mod promises;

@@ -4,7 +4,7 @@
 
 use super::files::Kind;
 use super::machine::Machine;
-use crate::replication::log::testdisk::Prng;
+use crate::replication::log::tests::disk::Prng;
 use crate::replication::log::tests::promises::MayLose;
 use gamekeeper_io::simulated::Key;
 use std::collections::{BTreeMap, BTreeSet};

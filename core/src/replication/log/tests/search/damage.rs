@@ -4,7 +4,7 @@
 use super::files::{Kind, has_number};
 use super::machine::Machine;
 use super::recorder::Recorder;
-use crate::replication::log::testdisk::Prng;
+use crate::replication::log::tests::disk::Prng;
 use crate::replication::log::tests::promises::MayLose;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use super::files::{Kind, written_file};
 use crate::base::disk::DiskOp;
-use crate::replication::log::testdisk::{Fault, Prng, is_write};
+use crate::replication::log::tests::disk::{Fault, Prng, is_write};
 
 const TARGET_PERCENT: u64 = 50;
 

@@ -2,7 +2,7 @@
 
 use crate::base::disk::DiskOp;
 use crate::base::ids::Zxid;
-use crate::replication::log::testdisk::TestDisk;
+use crate::replication::log::tests::disk::TestDisk;
 use crate::replication::log::tests::promises::{Verdict, require};
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use super::recorder::{Decision, Recorder};
 use super::workload::Workload;
 use crate::base::disk::{DiskOp, DiskSpace, Volume};
 use crate::replication::log::StoreCommand;
-use crate::replication::log::testdisk::{PowerLoss, Prng};
+use crate::replication::log::tests::disk::{PowerLoss, Prng};
 use crate::replication::log::tests::promises::{Verdict, Violation, require};
 use gamekeeper_io::simulated::Key;
 use std::panic::{AssertUnwindSafe, catch_unwind};

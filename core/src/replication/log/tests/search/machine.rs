@@ -4,7 +4,7 @@ use super::recorder::Recorder;
 use crate::base::FeatureLevel;
 use crate::base::ids::{Incarnation, Zxid};
 use crate::replication::log::StoreConfig;
-use crate::replication::log::testdisk::{PowerLoss, Prng, TestDisk};
+use crate::replication::log::tests::disk::{PowerLoss, Prng, TestDisk};
 use crate::replication::log::tests::promises::{MayLose, Promises};
 use gamekeeper_io::simulated::Key;
 use std::collections::{BTreeMap, BTreeSet};

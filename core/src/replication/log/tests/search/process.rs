@@ -7,7 +7,7 @@ use crate::base::disk::{DiskDone, DiskError, DiskOp, DiskRequest, SnapshotSize};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Incarnation, Zxid};
 use crate::base::time::Mono;
-use crate::replication::log::testdisk::{Fault, is_write};
+use crate::replication::log::tests::disk::{Fault, is_write};
 use crate::replication::log::tests::promises::{MayLose, Verdict, require};
 use crate::replication::log::{
     LogEvent, Recovered, Store, StoreCommand, StoreEvent, StoreOut, check_complete,

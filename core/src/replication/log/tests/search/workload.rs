@@ -3,7 +3,7 @@
 use super::process::{Phase, Process};
 use crate::base::ids::{EnsembleId, Epoch, ProcessId, ServerId, Zxid};
 use crate::members::{Fingerprint, KnownFiles};
-use crate::replication::log::testdisk::Prng;
+use crate::replication::log::tests::disk::Prng;
 use crate::replication::log::tests::promises::{LogState, Verdict, require};
 use crate::replication::log::{Entry, EpochRecord, LogCommand, StoreCommand};
 use bytes::Bytes;
