@@ -10,9 +10,9 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`base`] | identifiers, time, limits, disk operations, inputs, outputs and events |
-//! | [`jute`], [`proto`], [`txn`] | ZooKeeper's encoding; requests and responses; transactions |
-//! | [`members`] | the membership of the ensemble |
+//! | [`jute`], [`proto`] | ZooKeeper's encoding; requests and responses. Both come from the protocol crate. |
+//! | [`base`] | identifiers, time, limits, the membership ([`members`]), disk operations, inputs, outputs and events |
+//! | [`txn`] | transactions |
 //! | [`committed_log`] | the interface between the two state machines |
 //! | [`replication`] | replicates the log and persists it |
 //! | [`service`] | applies the log, and serves clients |
@@ -20,10 +20,10 @@
 
 pub mod base;
 pub mod committed_log;
-pub mod members;
 pub mod replication;
 pub mod server;
 pub mod service;
 pub mod txn;
 
+pub use base::members;
 pub use gamekeeper_protocol::{self as proto, jute};

@@ -4,10 +4,10 @@
 //! them, so each event is emitted at the moment it becomes true and no earlier.
 
 use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
+use super::members::{Configuration, Members};
 use super::{Limit, Offender, Probe, Problem};
-use crate::members::{Configuration, Members};
-use crate::proto::OpCode;
 use bytes::Bytes;
+use gamekeeper_protocol::OpCode;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //!
 //! In Kafka: `metadata.version`. In etcd: the cluster version.
 
-use crate::jute::{JuteError, Reader, Writer};
+use gamekeeper_protocol::jute::{JuteError, Reader, Writer};
 use std::fmt;
 
 /// The tag and the magic number of a snapshot body's first record. They follow the record's length

@@ -1,6 +1,6 @@
 //! Identifiers. Each has its own type, so that they cannot be mixed up.
 
-use crate::jute::{JuteError, Reader};
+use gamekeeper_protocol::jute::{JuteError, Reader};
 use std::fmt;
 use std::num::NonZeroU64;
 

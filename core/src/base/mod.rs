@@ -1,5 +1,5 @@
-//! Types that every module uses: identifiers, time, limits, disk operations, events, inputs and
-//! outputs.
+//! Types that every module uses: identifiers, time, limits, the membership, disk operations, events,
+//! inputs and outputs.
 
 pub(crate) mod cached_map;
 pub mod event;
@@ -11,6 +11,7 @@ mod inventory;
 pub mod io;
 mod limit;
 pub mod limits;
+pub mod members;
 pub mod memory;
 pub mod probe;
 pub mod problem;

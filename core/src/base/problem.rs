@@ -1,7 +1,7 @@
 //! Membership problems that need an operator's attention.
 
+use super::members::{Roles, id_list};
 use super::{FeatureLevel, ServerId, Zxid};
-use crate::members::{Roles, id_list};
 use thiserror::Error;
 
 /// A persistent problem. The log, `/readyz`, the metrics and `gamekeeper status` all report it.

@@ -7,7 +7,7 @@ mod configuration;
 pub use configuration::{Configuration, MemberEntries, MemberEntry};
 
 use crate::base::{ProcessId, ServerId, Zxid};
-use crate::jute::{JuteError, Reader, Writer};
+use gamekeeper_protocol::jute::{JuteError, Reader, Writer};
 use sha1::{Digest, Sha1};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -10,7 +10,7 @@
 use super::{Member, Members, Roles};
 use crate::base::limits::MEMBERS_MAX;
 use crate::base::{EnsembleId, FeatureLevel, Incarnation, ProcessId, ReplicaId, ServerId, Zxid};
-use crate::jute::{JuteError, Reader, Writer};
+use gamekeeper_protocol::jute::{JuteError, Reader, Writer};
 use std::collections::BTreeMap;
 
 /// How many earlier ensemble ids a recovered ensemble remembers.
