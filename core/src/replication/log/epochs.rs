@@ -8,11 +8,11 @@
 //!
 //! In ZooKeeper: the files `acceptedEpoch` and `currentEpoch`.
 
+use super::interface::{EpochRecord, LogEvent, StoreError, StoreOut};
 use super::jobs::{JobId, JobResult, JobStep, Jobs, replace_file};
 use super::names::{self, EPOCH_A, EPOCH_B, NUMBER_END};
 use super::record::{u32_at, u64_at};
 use super::version::version_of;
-use super::{EpochRecord, LogEvent, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ProcessId, ServerId};
 use crate::base::limits::LOG_RETRY_MS;

@@ -6,11 +6,11 @@
 //! need not update the mark, because every truncation starts a new segment, and recovery ignores a
 //! mark that points into a segment that is no longer active.
 
+use super::interface::{StoreError, StoreOut};
 use super::jobs::{JobId, JobResult, Jobs};
 use super::names::{MARK, NUMBER_END};
 use super::record::{LogPosition, u64_at};
 use super::version::version_of;
-use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_MARK_MS;

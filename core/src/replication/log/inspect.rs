@@ -1,9 +1,11 @@
 //! Reads a single log, snapshot or epoch file for inspection.
 
 use super::epochs::EpochCopy;
+use super::interface::EpochRecord;
 use super::names::{self, FileKind};
-use super::{Entry, EpochRecord, segment, snapshot_files};
+use super::{segment, snapshot_files};
 use crate::base::disk::CORRUPT_PREFIX;
+use crate::committed_log::Entry;
 use bytes::Bytes;
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,8 +10,8 @@
 //! every write until it is remounted. Whatever the error, [`Jobs::done`] returns it as an error of the
 //! whole store, so the owner of a job never sees it and cannot retry it.
 
+use super::interface::{StoreError, StoreOut};
 use super::leftovers::Leftovers;
-use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
 use crate::base::{Inventory, Owner};
 use std::collections::VecDeque;

@@ -9,9 +9,9 @@
 //! torn by a power loss (row D3). The header has its own checksum, so `synced_upto` can be trusted
 //! even if the payload is corrupt.
 
-use super::Entry;
 use crate::base::ids::Zxid;
 use crate::base::limits::{FRAME_BYTES_CEILING, txn_bytes_max};
+use crate::committed_log::Entry;
 use bytes::{Bytes, BytesMut};
 use crc32fast::Hasher;
 use std::sync::LazyLock;

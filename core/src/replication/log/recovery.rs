@@ -8,7 +8,9 @@
 //! caller permits a repair.
 
 use super::epochs::{COPY_BYTES_MAX, EpochCopy};
+use super::format_check::check_format;
 use super::high_water_mark::{self, HighWaterMark};
+use super::interface::{Recovered, StoreConfig, StoreError, StoreEvent, StoreOut};
 use super::jobs::{Failure, JobId, JobResult, Jobs};
 use super::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
 use super::reader::FileReader;
@@ -16,7 +18,6 @@ use super::recovery_plan::{ChosenSnapshot, DiskContents, RecoveryPlan};
 use super::repair::{self, Listing, Repair};
 use super::segment::{self, HEADER_BYTES, SegmentHeader};
 use super::snapshot_files;
-use super::{Recovered, StoreConfig, StoreError, StoreEvent, StoreOut};
 use crate::base::FeatureLevel;
 use crate::base::disk::{DiskError, DiskLane, DiskOp, DiskValue};
 use crate::base::ids::Zxid;
@@ -411,7 +412,7 @@ impl Recovery {
         let file = reader.file().to_owned();
         let (bytes, unreadable_end) = reader.finish();
         self.has_read_errors |= unreadable_end > 0;
-        super::check_format(&file, &bytes)?;
+        check_format(&file, &bytes)?;
         match target {
             ReadTarget::EpochCopy(n) => self.contents.copies[n] = EpochCopy::decode(&bytes),
             ReadTarget::SnapshotHeader(..) => {}

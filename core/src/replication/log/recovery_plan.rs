@@ -21,14 +21,15 @@
 
 use super::epochs::{self, EpochCopy};
 use super::high_water_mark::HighWaterMark;
+use super::interface::EpochRecord;
 use super::names;
 use super::record::LogPosition;
 use super::segment::{FoundRecord, HEADER_BYTES, Scan, SegmentHeader};
 use super::writer::{Closed, Indexed};
-use super::{Entry, EpochRecord};
 use crate::base::Probe;
 use crate::base::event::{CorruptionSite, DiskCondition};
 use crate::base::ids::{Epoch, Incarnation, Zxid};
+use crate::committed_log::Entry;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

@@ -18,11 +18,11 @@
 //! `repair`). A record that is missing before that offset was therefore corrupted, not torn by a
 //! power loss.
 
-use super::Entry;
 use super::names::NUMBER_END;
 use super::record::{self, ALIGN, LogPosition, u64_at};
 use super::version::version_of;
 use crate::base::ids::Zxid;
+use crate::committed_log::Entry;
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Length of the header, and offset of the first record, bytes.

@@ -15,7 +15,7 @@
 //!
 //! Nothing here is stored, so a restart reaches the same decisions.
 
-use super::StoreOut;
+use super::interface::StoreOut;
 use super::jobs::{JobId, JobResult, Jobs};
 use crate::base::disk::{DiskLane, DiskOp, DiskSpace, DiskValue, SnapshotSize, Volume};
 use crate::base::limits::SPACE_CHECK_MS;

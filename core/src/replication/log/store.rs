@@ -9,12 +9,14 @@
 
 use super::epochs::EpochSaver;
 use super::high_water_mark::HighWaterMarkWriter;
+use super::interface::{
+    LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut,
+};
 use super::jobs::{JobId, JobResult, Jobs, delete_files};
 use super::recovery::{OnLoss, RecoveredStore, Recovery};
 use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::space::{SpaceMonitor, Usage};
 use super::writer::LogWriter;
-use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut};
 use crate::base::Inventory;
 use crate::base::disk::{DiskDone, DiskLane, DiskSpace, SnapshotSize};
 use crate::base::ids::Zxid;

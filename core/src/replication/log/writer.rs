@@ -12,15 +12,16 @@
 //! nothing relies on the pages of the failed attempt (rows D5 to D7 of the fault model in
 //! `docs/SIMULATION.md`).
 
+use super::interface::{LogCommand, LogEvent, StoreConfig, StoreError, StoreOut};
 use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};
 use super::names;
 use super::record::{self, LogPosition};
 use super::segment::{EncodedSegment, HEADER_BYTES, SegmentHeader};
-use super::{Entry, LogCommand, LogEvent, StoreConfig, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
+use crate::committed_log::Entry;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
 

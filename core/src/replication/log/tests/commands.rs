@@ -5,9 +5,10 @@ use super::fixture::{CONFIG, RunEnd, SCRIPT, StoreFixture};
 use crate::base::disk::{DiskDone, DiskOp, DiskValue};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
+use crate::committed_log::Entry;
 use crate::replication::log::names::{self, FileKind};
 use crate::replication::log::tests::disk::{PowerLoss, Prng};
-use crate::replication::log::{Entry, LogCommand, LogEvent, StoreEvent, StoreOut};
+use crate::replication::log::{LogCommand, LogEvent, StoreEvent, StoreOut};
 use bytes::Bytes;
 
 fn count(fixture: &StoreFixture, wanted: impl Fn(FileKind) -> bool) -> usize {

@@ -5,10 +5,11 @@ use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use crate::base::time::Mono;
+use crate::committed_log::Entry;
 use crate::replication::log::tests::disk::{PowerLoss, Prng, TestDisk};
 use crate::replication::log::{
-    Entry, EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig,
-    StoreEvent, StoreOut,
+    EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
+    StoreOut,
 };
 use bytes::Bytes;
 use std::collections::VecDeque;

@@ -6,7 +6,8 @@
 
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
-use crate::replication::log::{Entry, EpochRecord, LogEvent, Recovered, StoreEvent};
+use crate::committed_log::Entry;
+use crate::replication::log::{EpochRecord, LogEvent, Recovered, StoreEvent};
 use bytes::Bytes;
 use gamekeeper_io::simulated::mix;
 use std::collections::VecDeque;

@@ -2,10 +2,11 @@
 
 use super::process::{Phase, Process};
 use crate::base::ids::{EnsembleId, Epoch, ProcessId, ServerId, Zxid};
+use crate::committed_log::Entry;
 use crate::members::{Fingerprint, KnownFiles};
 use crate::replication::log::tests::disk::Prng;
 use crate::replication::log::tests::promises::{LogState, Verdict, require};
-use crate::replication::log::{Entry, EpochRecord, LogCommand, StoreCommand};
+use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
 use bytes::Bytes;
 
 /// The probability that a snapshot is submitted without other commands between its chunks.
