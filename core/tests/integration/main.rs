@@ -8,6 +8,7 @@ mod gate;
 mod guesses;
 mod hostile;
 mod identities;
+mod layers;
 mod leases;
 mod probes;
 mod quotas;
