@@ -203,6 +203,9 @@ impl EpochSaver {
                 self.in_place = true;
                 self.full = false;
                 let record = self.waiting.pop_front().expect("the record just saved");
+                // Both copies are durable. If only one were, its corruption would bring back the
+                // previous record, and the server could follow a leader that it has promised to
+                // reject.
                 out.events.push(LogEvent::EpochsDurable(record).into());
                 self.start_next(jobs, out);
             }
@@ -229,6 +232,8 @@ impl EpochSaver {
             seq: self.seq + 1,
             record: *record,
         };
+        // One copy at a time. A power loss during concurrent writes could tear both, and lose every
+        // promise.
         let steps = if self.is_first_durable {
             overwrite(EPOCH_B, &copy)
         } else if self.in_place {

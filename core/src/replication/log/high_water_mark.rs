@@ -161,6 +161,8 @@ impl HighWaterMarkWriter {
         let ops = [
             DiskOp::Write {
                 file: MARK.to_owned(),
+                // Never overwrite the newest mark. If this write is torn, recovery needs that mark
+                // to notice that acknowledged entries are missing.
                 offset: SLOT_AT[(mark.seq % 2) as usize],
                 data: data.freeze(),
             },

@@ -225,6 +225,8 @@ impl Jobs {
             return None;
         }
         let (id, mut job) = self.jobs.swap_remove(at);
+        // The later steps rely on this one. They would give an incomplete file its final name, or
+        // delete data whose replacement is not durable.
         if let Some(failure) = job.failure {
             return Some((id, Err(failure)));
         }
@@ -312,11 +314,15 @@ pub(super) fn replace_file(name: &str, temp: String, data: bytes::Bytes) -> Vec<
             },
             DiskOp::Sync { file: temp.clone() },
         ]),
+        // The rename waits until the sync has succeeded. Otherwise a power loss or a failed write
+        // could replace a valid file with an incomplete one.
         JobStep::all(vec![
             DiskOp::Rename {
                 from: temp,
                 to: name.to_owned(),
             },
+            // Without this, a power loss could undo the rename, and so lose the promises or the
+            // acknowledged entries in the file.
             DiskOp::SyncDir,
         ]),
     ]

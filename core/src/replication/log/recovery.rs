@@ -198,6 +198,8 @@ impl Recovery {
                 self.read(target, *reader)?;
             }
             RecoveryWork::Repairing(_, plan, repair) => match result {
+                // Only the repair has made the tail and the epochs durable. Before that, the server
+                // could acknowledge data that exists only in the page cache.
                 Ok(_) => return Ok(Some(self.finish(*plan, *repair, out))),
                 Err(failure) if failure.no_space() => {
                     self.full = true;
@@ -286,6 +288,8 @@ impl Recovery {
     }
 
     fn repair(&mut self, plan: Box<RecoveryPlan>, jobs: &mut Jobs, out: &mut StoreOut) {
+        // A repair gives up this replica's vote and its entries after the corruption. Without the
+        // caller's permission, even a transient read error would cost both.
         if plan.condition.lacks_data() && self.on_loss != OnLoss::Repair {
             if self.on_loss == OnLoss::Report || !self.has_read_errors {
                 let site = self.contents.corruption_site(plan.condition);

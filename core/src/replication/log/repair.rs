@@ -104,12 +104,17 @@ pub(super) fn plan_repair(
             len: *len,
         }]));
     }
+    // After a loss, the new incarnation must be durable before the steps below remove the evidence.
+    // Otherwise a crash would leave an intact but shorter log under the old incarnation, whose vote
+    // could elect a leader that lacks committed entries.
     if let Some(copy) = &plan.epochs {
         steps.extend(epochs::rewrite_steps(copy));
     }
     steps.extend(replace_file(MARK, names::temp(MARK), mark.file()));
     steps.push(set_aside_later_snapshots(listing, contents, plan));
     steps.extend(open_steps(&header, data));
+    // Removals come last, because until the new segment is durable the old one holds the only copy
+    // of the carried records, which may have been acknowledged.
     steps.extend(
         remove_obsolete(listing, contents, plan)
             .into_iter()

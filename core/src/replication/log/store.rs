@@ -121,6 +121,8 @@ impl Store {
             StorePhase::Running(running) => {
                 running.log.timer(now, jobs, out);
                 running.epochs.timer(now, jobs, out);
+                // The mark covers only what is synced. If it ran ahead, recovery would mistake a
+                // torn tail for corruption, and this server would lose its vote.
                 let end = running.log.durable_end();
                 running.mark.timer(now, end, jobs, out);
                 if running.space.deadline().is_some_and(|at| at <= now) {
@@ -441,6 +443,8 @@ impl RunningStore {
     ) -> Result<(), StoreError> {
         if let Some(outcome) = self.log.finished(job, result, now, jobs, out) {
             if outcome?.is_some() {
+                // The old snapshots may go only now. Until the new segment is durable, recovery
+                // ignores the leader's snapshot, and would have no state without them.
                 self.snapshots.installed(jobs, out);
                 self.space.invalidate(self.usage(), jobs, out);
             }
@@ -518,6 +522,8 @@ impl RunningStore {
         let Some((mut names, zxid)) = self.snapshots.retire(self.space.is_tight()) else {
             return;
         };
+        // `zxid` is that of the oldest retained snapshot, which is durable. If a newer one turns
+        // out to be corrupt, the log after `zxid` is this server's only copy of those entries.
         names.extend(self.log.retire(zxid));
         if !names.is_empty() {
             jobs.start(DiskLane::Snapshot, vec![delete_files(names)], out);

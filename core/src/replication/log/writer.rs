@@ -238,6 +238,8 @@ impl LogWriter {
             LogCommand::Truncate { after } => self.limit_to(after),
             LogCommand::Install { zxid } => {
                 self.last = zxid;
+                // The writes in flight belong to the old log. Reporting them as durable would
+                // acknowledge a history that this server does not have yet.
                 self.limit = Some(Zxid::ZERO);
             }
         }
@@ -348,6 +350,8 @@ impl LogWriter {
 
     /// Starts the next command if possible.
     pub fn start_next(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+        // One job at a time. Each record and header states that the log before its batch is
+        // durable, so with two jobs in flight a power loss would look like corruption.
         while matches!(self.work, LogWork::Idle) {
             match self.queue.front() {
                 None => {
@@ -370,6 +374,8 @@ impl LogWriter {
                 }
                 Some(LogCommand::Install { zxid }) => {
                     let zxid = *zxid;
+                    // The new segment discards the old log. If the snapshot were not durable first,
+                    // a power loss would leave neither.
                     let Some(generation) = self.installable.take() else {
                         return;
                     };
@@ -414,6 +420,8 @@ impl LogWriter {
         let work = std::mem::replace(&mut self.work, LogWork::Idle);
         Some(match (work, result) {
             (LogWork::Batch { entries, .. }, Ok(_)) => {
+                // Only now has the sync returned. An earlier acknowledgement could commit an entry
+                // that a power loss then removes from the quorum.
                 self.batch_durable(&entries, out);
                 Ok(None)
             }
@@ -433,6 +441,8 @@ impl LogWriter {
                 self.no_space(reason, Some(header.id), now);
                 Ok(None)
             }
+            // After a failed sync the kernel marks the pages clean. A retry would succeed without
+            // writing them, and the server would acknowledge entries that are not on disk.
             (
                 LogWork::Batch { .. } | LogWork::Opening { .. } | LogWork::Clearing { .. },
                 Err(failure),
@@ -495,6 +505,7 @@ impl LogWriter {
         let job = match zeroes {
             None => jobs.all(DiskLane::Log, [write, sync], out),
             Some(zeroes) => {
+                // The zeroes cover the batch's range, so they would erase it if they came second.
                 let steps = vec![zeroes, JobStep::all(vec![write, sync])];
                 jobs.start(DiskLane::Log, steps, out)
             }
@@ -655,6 +666,8 @@ impl LogWriter {
         match reason {
             OpenReason::Roll | OpenReason::AfterFullDisk => {}
             OpenReason::Truncate(_) | OpenReason::Install { .. } => {
+                // Delete only now that the new header is durable. Until then recovery follows the
+                // old chain, and would report the missing records as corruption.
                 let steps = self.clear_obsolete();
                 let job = jobs.start(DiskLane::Log, steps, out);
                 self.work = LogWork::Clearing { job, reason };

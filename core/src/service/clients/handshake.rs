@@ -79,6 +79,8 @@ impl ClientConnections {
         c.seen_zxid = Zxid::from_wire(request.last_zxid_seen.max(0));
         let requested = ConnSession {
             id: session,
+            // The lease starts before the leader's timeout does. If it started with the response, a
+            // slow commit would let it outlast the session.
             lease: SessionLease::new(out.now.mono, timeout_ms),
         };
         if self.role.is_read_only() {
@@ -217,6 +219,8 @@ impl ClientConnections {
             c.read_only_byte.then_some(false),
         );
         let (end, reason) = self.deadline_of(&self.conns[&conn]);
+        // The handshake may have taken longer than the lease. A response could then confirm a
+        // session that has already expired.
         if end <= out.now.mono {
             return self.reject(conn, reason, out.outbox);
         }
