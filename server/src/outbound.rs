@@ -76,7 +76,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     }
 
     fn update_charge(&mut self) {
-        // A connection's first bytes are free, so that an idle one holds nothing.
+        // A small amount of output is not charged, so that an idle connection holds nothing.
         let bytes = self.chunk_bytes + self.staged.capacity();
         self.charge.set(bytes.saturating_sub(1));
         if self.charge.purpose() == Use::Overdraft && self.backlog() == 0 {

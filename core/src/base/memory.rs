@@ -1,9 +1,10 @@
 //! The memory pool, to which a server charges its queues, buffers and watches.
 //!
-//! Requests and responses can wait, so their owners ask for [`Account::room`] before they allocate.
-//! Replication cannot wait, and whatever it takes reduces their room. A quarter of the pool is its
-//! floor, which clients never get. Watches and their events are recorded here, but have a cap of their
-//! own and take no room, because a client may keep its watches forever.
+//! A connection's *room* is the number of bytes that it may still allocate for one use. Requests
+//! and responses can wait, so their owners check [`Account::room`] before they allocate.
+//! Replication cannot wait, so it allocates regardless, which reduces the room of all connections.
+//! A quarter of the pool is reserved as replication's floor. Watches and their events are recorded
+//! here, but have a separate cap and reduce no room, because a client may keep its watches forever.
 //!
 //! The state machine shares the pool with the tasks that read and write its sockets. They run on one
 //! thread, so the simulator replays their charges in the same order.
@@ -193,7 +194,9 @@ impl MemoryPool {
         self.0.small_bytes
     }
 
-    /// The room that a connection needs for read-ahead and pipelining, which only add speed.
+    /// The threshold for *ample* room. With less, the server limits a connection's read-ahead and
+    /// pipelining, which only improve throughput. This is also the size of an address's first
+    /// bytes.
     pub fn ample_bytes(&self) -> usize {
         (self.size() / 32).min(FRAME_BYTES_MAX)
     }
@@ -223,8 +226,9 @@ impl MemoryPool {
         largest.map(|(address, usage)| (*address, *usage))
     }
 
-    /// True if what cannot wait, such as reads that a write overtakes, has far exceeded the pool. The
-    /// part of an overdraft that only a raised `jute.maxbuffer` permits does not count.
+    /// True if allocations that cannot wait, such as the responses to reads that a write overtakes,
+    /// exceed the pool by a quarter. The part of an overdraft that only a raised `jute.maxbuffer`
+    /// permits does not count.
     pub fn is_overdrawn(&self) -> bool {
         let held_bytes =
             |all: Usage| self.committed_bytes(&all) + all[Use::Overdraft].min(self.size() / 3);
@@ -272,9 +276,10 @@ impl MemoryPool {
         free.min(self.request_cap().saturating_sub(all.inbound()))
     }
 
-    /// The room of an address that holds little, however full the pool is. The margins of the rule of
-    /// fairness are not enough, because one address can use them up with an overdraft and with requests
-    /// that grow when they are decoded. It ends once a few addresses have taken their first bytes.
+    /// The unused part of an address's *first bytes*: the minimum that it may allocate even in a
+    /// full pool. The margins of [`fair_room`] cannot guarantee a minimum, because one address can
+    /// consume them with an overdraft and with requests that grow when they are decoded. The sum
+    /// over all addresses is capped, so that many addresses cannot exhaust the process's memory.
     fn first_room(&self, purpose: Use, address: &Usage) -> usize {
         let (own_bytes, all_bytes) = match purpose {
             Use::Requests => (address.inbound(), self.ledger().first_inbound_bytes),
@@ -399,9 +404,10 @@ impl Account {
         !self.pool.is_under_pressure() || self.room(purpose) >= self.pool.ample_bytes()
     }
 
-    /// True if the connection may add a request to those that are pending. The first bytes of its
-    /// address suffice, because a client without a pipeline is slow but never waits for memory, so
-    /// the holders of a full pool would not be evicted.
+    /// True if the connection may add a request to those that are pending. That needs ample room,
+    /// or unused first bytes of its address. Without the second case, a full pool would slow a
+    /// light client indefinitely: the client would never wait for memory, and so trigger no
+    /// eviction.
     pub fn may_pipeline(&self) -> bool {
         self.has_ample_room(Use::Requests)
             || self.pool.first_room(Use::Requests, &self.address_usage()) > 0

@@ -59,7 +59,8 @@ const RENEWED_REVIEWS_MAX: u64 = 40_000 / REVIEW_MS;
 
 /// The part of a frame that counts as progress, so that single bytes cannot keep a reservation.
 const PROGRESS_BYTES: usize = 16 << 10;
-/// The time without progress after which a reservation lapses. It is short, because nothing is lost.
+/// The time without progress after which the unfilled part of a reservation returns to the pool. It
+/// is short, because the client keeps its connection and the bytes that it has sent.
 const LAPSE_REVIEWS: u64 = 200 / REVIEW_MS;
 /// The time without progress after which a frame is late. It allows for a few retransmissions.
 const IDLE_REVIEWS_MAX: u64 = 1_500 / REVIEW_MS;
@@ -96,18 +97,23 @@ pub(crate) struct Thresholds {
     /// The largest estimate for a decoded request. With a raised `jute.maxbuffer`, one estimate could
     /// otherwise take the room of all responses.
     estimate_bytes_max: usize,
-    /// Reservations lapse only while all read-ahead stays within this. Otherwise parts that wait for
-    /// their rest could fill the pool, and none would complete.
+    /// The total read-ahead up to which reservations may lapse. The received part of a lapsed frame
+    /// becomes read-ahead, so without this limit partial frames could fill the pool, and none could
+    /// complete.
     lapsed_bytes_max: usize,
-    /// A part of this size may always lapse, because it keeps next to nothing.
+    /// The size up to which a partial frame is exempt from `lapsed_bytes_max`, because it retains
+    /// very little memory.
     short_part_bytes: usize,
 
     /// The unit in which a spill is allocated and charged.
     pub(super) spill_chunk_bytes: usize,
-    /// What a connection may spill beyond the room of its address. The clients of a proxy share that
-    /// room, but must not hide each other's pings.
+    /// The first bytes of a connection's spill: the input that it may buffer even if its address
+    /// has no room. The clients of a proxy share an address, and one of them must not keep the
+    /// server from reading the others' pings.
     first_spill_bytes: usize,
-    /// What the first bytes of a [`SpillLimit::Short`] spill leave free, because it is never evicted.
+    /// The pool memory that must stay free when a [`SpillLimit::Short`] spill grows beyond the
+    /// first bytes of its address. The margin is large because the server does not evict a client
+    /// for such a spill, and so cannot reclaim the memory.
     short_spill_margin_bytes: usize,
 
     /// The unit in which sent output is freed.
@@ -118,12 +124,16 @@ pub(crate) struct Thresholds {
     pub(super) unread_bytes_max: usize,
     /// The unread output above which a client is disconnected.
     backlog_bytes_max: usize,
-    /// The same for a client without memory. It allows for what the state machine sends without asking:
-    /// the responses that were unread when a request was accepted, and those that were reserved since.
+    /// The unread output above which a client that lacks memory is disconnected. It allows for the
+    /// output that the state machine sends without a grant: the responses that were unread when a
+    /// request was accepted, and those that were reserved since.
     scarce_backlog_bytes_max: usize,
-    /// Only a read that a write has overtaken, and that has grown since, is larger without a grant.
+    /// The largest frame that may exceed a client's room while the pool is overdrawn. The only
+    /// larger frame without a grant is the response to a read that a write has overtaken, and whose
+    /// result has grown since the read was accepted.
     ungranted_bytes_max: usize,
-    /// A huge response waits while other responses exceed this, because they need no memory to drain.
+    /// The total of unsent responses above which an overdraft is limited to the data of one znode.
+    /// A larger response can wait for the others, because they need no further memory to drain.
     draining_bytes_max: usize,
 
     /// With less free memory, the pool counts as full. Spills leave this much, and an overdrawn pool
@@ -208,7 +218,7 @@ impl PoolUsage {
     }
 }
 
-/// What a connection may add for one use.
+/// The bytes that a connection may still allocate for one [`Use`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     bytes: usize,
@@ -227,8 +237,9 @@ impl Room {
 
 // What a client may hold.
 
-/// The bytes of complete frames at which a connection is no longer read. Read-ahead only adds speed, so
-/// it needs ample room. A reserved frame has its memory already.
+/// The bytes of complete frames at which the server stops reading from a connection. The limit is
+/// low without ample room, because read-ahead only improves throughput. A connection with a
+/// reservation keeps the full limit, because its frame is already charged to the pool.
 pub(super) fn read_ahead_limit(
     is_reserved: bool,
     has_ample_room: bool,
@@ -256,9 +267,11 @@ pub(super) fn may_lapse(part_bytes: usize, read_ahead_bytes: usize, limits: &Thr
 /// How much a connection may spill (`inbound/spill.rs`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SpillLimit {
-    /// Only its first bytes. The client waits for this server, so it needs backpressure.
+    /// Up to the first bytes of the connection or its address. The client waits for this server, so
+    /// it needs backpressure.
     Short,
-    /// All its room in the pool. The client does not read, so the pool can evict it.
+    /// Up to the connection's room. The client does not read its responses, so the server can evict
+    /// it to reclaim the memory.
     Pool,
 }
 
@@ -318,8 +331,9 @@ impl FrameSize {
         }
     }
 
-    /// Within the first bytes of an address only the payload counts, because one host could otherwise
-    /// stop the long lists of all others.
+    /// True if the estimate for the decoded request fits into the room, or the payload alone fits
+    /// into the first bytes of the address. Without the second case, one host that fills the pool
+    /// could block every other host's long lists, whose estimates are many times their size.
     pub(super) fn fits(self, room: Room) -> bool {
         self.reserved_bytes <= room.bytes || self.bytes <= size_of::<i32>() + room.first_bytes
     }

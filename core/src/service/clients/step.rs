@@ -47,7 +47,7 @@ impl StepWork {
         max.saturating_sub(self.urgent_work)
     }
 
-    /// The work in a connection's tally, which lapses at the end of each step.
+    /// The work in a connection's tally, which is reset at the end of each step.
     pub fn spent(&self, (step, work): (u64, usize)) -> usize {
         if step == self.number { work } else { 0 }
     }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_lapses_with_its_step() {
+    fn work_is_reset_after_its_step() {
         let mut step = StepWork::default();
         let mut tally = (0, 1);
         step.record(3, true);

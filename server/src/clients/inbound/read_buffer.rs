@@ -180,7 +180,7 @@ impl ReadBuffer {
     /// Gives up the reservation, if any, for an ordinary buffer of this size.
     fn resize(&mut self, bytes: usize) {
         self.next = NextFrame::Unreserved;
-        // Short frames also need room for the copy that takes them out of the buffer.
+        // Short frames also need memory for the copy that takes them out of the buffer.
         let copies = if self.is_next_short() { 2 } else { 1 };
         self.charge = self.account.charge(Use::ReadAhead);
         self.charge
@@ -197,8 +197,8 @@ impl ReadBuffer {
         }
     }
 
-    /// Frees the unfilled part. A little space remains, so that the frame asks for memory again only if
-    /// its client sends more.
+    /// Returns the unfilled part of the buffer or reservation to the pool. A little capacity
+    /// remains, so that the reader requests memory again only if the client sends more.
     pub(super) fn lapse(&mut self) {
         let bytes = (self.bytes.len() + 1).next_multiple_of(self.limits.buffer_bytes_min);
         let may_lapse = || {
