@@ -8,7 +8,7 @@
     reason = "criterion's macros generate undocumented items"
 )]
 
-#[path = "../tests/it/reference_service/mod.rs"]
+#[path = "../tests/integration/reference_service/mod.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod reference_service;
 #[path = "../../harness/linearizability/tests/generate/rng.rs"]

@@ -12,13 +12,13 @@ mod proxy;
 mod shell;
 mod zkcheck;
 
-#[path = "../../../checker/tests/it/log_file/mod.rs"]
+#[path = "../../../checker/tests/integration/log_file/mod.rs"]
 mod log_file;
 
 // These modules are shared with the checker's tests, which use the items that are unused here.
 #[allow(dead_code)]
-#[path = "../../../checker/tests/it/handwritten/mod.rs"]
+#[path = "../../../checker/tests/integration/handwritten/mod.rs"]
 mod handwritten;
 #[allow(dead_code)]
-#[path = "../../../checker/tests/it/op.rs"]
+#[path = "../../../checker/tests/integration/op.rs"]
 mod op;

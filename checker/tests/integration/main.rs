@@ -1,5 +1,5 @@
 //! The checker's integration tests, built as one binary. For example,
-//! `cargo test -p gamekeeper-checker --test it agree` runs those in `agree.rs`.
+//! `cargo test -p gamekeeper-checker --test integration agree` runs those in `agree.rs`.
 
 mod agree;
 mod apache;

@@ -5,7 +5,7 @@
 //! reach complex interleavings that the short random histories of `linear.rs` rarely contain.
 //!
 //! ```sh
-//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it -- --include-ignored simulated    # more of them
+//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test integration -- --include-ignored simulated    # more of them
 //! ```
 
 use crate::linear::{cas, read, register_response, text_response, write};
