@@ -22,7 +22,9 @@ impl Node {
     }
 
     fn data_length(&self) -> i32 {
-        (self.data.as_ref()).map_or(0, |data| data.bytes().len() as i32)
+        self.data
+            .as_ref()
+            .map_or(0, |data| data.bytes().len() as i32)
     }
 
     /// True if a Stat agrees with this node, ignoring times. This is the fast path for ordinary

@@ -367,7 +367,9 @@ impl Tree<'_> {
         // contradicts that, Apache ZooKeeper's leader may have used an ACL that was just replaced.
         if permitted != lenient
             && let Some(replaced) = self.replaced_acls.get(&id)
-            && let Some(&(missed, _)) = (replaced.iter().rev())
+            && let Some(&(missed, _)) = replaced
+                .iter()
+                .rev()
                 .take_while(|(missed, _)| *missed > self.applied && *missed >= self.node(id).czxid)
                 .find(|(_, acl)| {
                     permits(self.acls.access(*acl, wanted, caller.identities)) == lenient
@@ -385,7 +387,10 @@ impl Tree<'_> {
         let is_late = |end: i64| end != i64::MAX && end > self.applied;
         let mut ends = self.ended.iter().zip(&self.ephemerals);
         let end = ends.find(|(end, ephemerals)| {
-            is_late(**end) && (ephemerals.iter()).any(|&child| self.paths.parent(child) == id)
+            is_late(**end)
+                && ephemerals
+                    .iter()
+                    .any(|&child| self.paths.parent(child) == id)
         });
         let missed = end.map(|(end, _)| *end);
         if let Some(missed) = missed {

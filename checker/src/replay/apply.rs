@@ -100,7 +100,10 @@ impl<'c, 'h> Replay<'c, 'h> {
             tree.keep_undo();
         }
         let applied = |call: u64| times.known_before(applied_until(prepared, call));
-        let requests = (prepared.requests.iter()).filter(|_| !prepared.is_gamekeeper());
+        let requests = prepared
+            .requests
+            .iter()
+            .filter(|_| !prepared.is_gamekeeper());
         Replay {
             applied: requests.map(|request| applied(request.call)).collect(),
             prepared,

@@ -540,7 +540,9 @@ impl<'h> Request<'h> {
             path: self.path,
             session: self.session,
             identities: self.identities,
-            reply: (self.reply).expect("only completed requests are in the order"),
+            reply: self
+                .reply
+                .expect("only completed requests are in the order"),
         }
     }
 }
@@ -628,7 +630,7 @@ impl<'h> PreparedHistory<'h> {
         let renewed = known.renewed.filter(|_| self.is_gamekeeper());
         let tolerance = header.clock_tolerance_ns();
         renewed.max(known.completed).map_or(0, |base| {
-            (base.saturating_add(timeout)).saturating_sub(tolerance)
+            base.saturating_add(timeout).saturating_sub(tolerance)
         })
     }
 }

@@ -168,7 +168,7 @@ fn by_session_and_xid(
 ) -> FxHashMap<(SessionIndex, i32), Vec<CandidateIndex>> {
     let mut sent: FxHashMap<_, Vec<CandidateIndex>> = FxHashMap::default();
     for (number, candidate) in (0..).zip(&candidates.list) {
-        let request = (candidate.request).map(|request| prepared.request(request));
+        let request = candidate.request.map(|request| prepared.request(request));
         if let Some(xid) = request.and_then(|request| prepared.xid_of(request.invoke)) {
             sent.entry((candidate.session, xid))
                 .or_default()

@@ -310,7 +310,9 @@ pub fn check_within<M: Model>(
         match verdict {
             Verdict::Valid(found) => {
                 let found = found.operations.into_iter();
-                (order.operations).extend(found.map(|place| indices[place as usize]));
+                order
+                    .operations
+                    .extend(found.map(|place| indices[place as usize]));
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             // One invalid object makes the history invalid, even if another object is unknown.

@@ -50,7 +50,10 @@ impl<const W: usize> Configuration<W> {
     fn dominates(&self, other: &Self, kinds: &Kinds<W>) -> bool {
         let lacks_read = other.applied.minus(self.applied).and(kinds.reads);
         let used_more = self.applied.minus(other.applied).and(kinds.optional);
-        let disagrees = (self.applied.differ(other.applied).or(other.either))
+        let disagrees = self
+            .applied
+            .differ(other.applied)
+            .or(other.either)
             .minus(kinds.reads.or(kinds.optional))
             .minus(self.either);
         self.state == other.state

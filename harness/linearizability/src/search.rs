@@ -470,7 +470,9 @@ impl<'a, const W: usize> Search<'a, W> {
     /// Rule 1: applies every in-flight operation that is legal in the current state and leaves that
     /// state unchanged.
     fn apply_no_ops(&mut self, entry: &mut Configuration<W>) {
-        let open = (self.occupied.minus(entry.applied))
+        let open = self
+            .occupied
+            .minus(entry.applied)
             .minus(entry.either)
             .minus(self.kinds.optional);
         let mut examined = 0;

@@ -77,7 +77,8 @@ impl<'a, M: Model> States<'a, M> {
     fn call_model(&self, state: u32, op: u32) -> Option<M::State> {
         let operation = &self.history[op as usize];
         let outcome = operation.outcome.as_ref();
-        (self.model).step(&self.states[state as usize], &operation.op, outcome)
+        self.model
+            .step(&self.states[state as usize], &operation.op, outcome)
     }
 
     fn after(&mut self, state: u32, op: u32) -> u32 {
@@ -169,7 +170,9 @@ impl<M: Model> Object for States<'_, M> {
 
     fn describe_observation(&self, op: u32) -> String {
         let operation = self.history[op as usize];
-        let observed = (self.model).describe_operation(&operation.op, operation.outcome.as_ref());
+        let observed = self
+            .model
+            .describe_operation(&operation.op, operation.outcome.as_ref());
         format!("process {} observed {observed}", operation.client)
     }
 }

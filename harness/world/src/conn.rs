@@ -230,7 +230,8 @@ impl Net {
                 let back_ns = routes.ack_latency(here, there);
                 pipe.acknowledge(env.timers, now_ns, count, back_ns);
                 let numbers = [serial, me.side as u64, count as u64];
-                (env.trace).numbers(now_ns, here.0, TraceKind::Receive, numbers);
+                env.trace
+                    .numbers(now_ns, here.0, TraceKind::Receive, numbers);
                 Poll::Ready(Ok(()))
             }
             ReadResult::End => Poll::Ready(Ok(())),
@@ -276,7 +277,7 @@ impl Net {
         let pipe = &mut conn.pipes[me.side];
         let count = accepted(pipe, &config, data.len());
         if count == 0 {
-            (pipe.writer).wait(env.timers, cx, now_ns, broken_ns);
+            pipe.writer.wait(env.timers, cx, now_ns, broken_ns);
             return Poll::Pending;
         }
         match effect {
@@ -319,7 +320,8 @@ impl Net {
             side.state = SideState::Closed;
             let host = side.host;
             let numbers = [conn.serial, me.side as u64, 0];
-            (env.trace).numbers(env.now_ns, host.0, TraceKind::Close, numbers);
+            env.trace
+                .numbers(env.now_ns, host.0, TraceKind::Close, numbers);
             if conn.pipes[1 - me.side].holds_bytes() {
                 conn.schedule_reset(env, routes, 1 - me.side);
             }
@@ -454,7 +456,8 @@ impl Conn {
         }
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
         let numbers = [self.serial, data.len() as u64, due_ns];
-        (env.trace).numbers(env.now_ns, here.0, TraceKind::Send, numbers);
+        env.trace
+            .numbers(env.now_ns, here.0, TraceKind::Send, numbers);
     }
 
     pub(super) fn shut(&mut self, env: &mut Env<'_>, routes: &Routes, side: usize) {
@@ -475,7 +478,8 @@ impl Conn {
     pub(super) fn schedule_reset(&mut self, env: &mut Env<'_>, routes: &Routes, side: usize) {
         let here = self.sides[side].host;
         let there = self.sides[1 - side].host;
-        let key = (self.pipes[side].key)
+        let key = self.pipes[side]
+            .key
             .and(purpose::RESET)
             .and(self.pipes[side].chunks);
         let out = routes.latency(here, there, key);
@@ -505,10 +509,11 @@ impl Conn {
         }
         known.broken_ns = at_ns;
         let numbers = [self.serial, side as u64, at_ns];
-        (env.trace).numbers(env.now_ns, known.host.0, TraceKind::Reset, numbers);
+        env.trace
+            .numbers(env.now_ns, known.host.0, TraceKind::Reset, numbers);
         let timers = env.timers;
         let now_ns = env.now_ns;
-        (self.pipes[1 - side].reader).wake_at(timers, now_ns, at_ns);
+        self.pipes[1 - side].reader.wake_at(timers, now_ns, at_ns);
         self.pipes[side].writer.wake_at(timers, now_ns, at_ns);
     }
 }

@@ -151,8 +151,9 @@ impl World {
             let clock = &mut state.host_mut(host).clock;
             clock.set_drift(env.now_ns, ppm);
             let text = format_args!("drift {ppm} ppm");
-            (env.trace).hash(env.now_ns, host.0, TraceKind::Clock, text);
-            (env.trace).log_line(env.now_ns, host.0, TraceKind::Adjust, text);
+            env.trace.hash(env.now_ns, host.0, TraceKind::Clock, text);
+            env.trace
+                .log_line(env.now_ns, host.0, TraceKind::Adjust, text);
         });
     }
 
@@ -160,7 +161,7 @@ impl World {
         self.inner.with(|state, env| {
             state.host_mut(host).clock.jump_wall(by_ms);
             let text = format_args!("wall jumps {by_ms} ms");
-            (env.trace).text(env.now_ns, host.0, TraceKind::Clock, text);
+            env.trace.text(env.now_ns, host.0, TraceKind::Clock, text);
         });
     }
 

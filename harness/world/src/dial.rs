@@ -128,7 +128,7 @@ impl Net {
         let route = self.routes.get_mut(from, to);
         route.dials += 1;
         let nth = route.dials;
-        (self.key)
+        self.key
             .and(from.index() as u64)
             .and(to.index() as u64)
             .and(nth)
@@ -162,11 +162,12 @@ impl Net {
         let numbers = [dial.to.index() as u64, dial.port.into(), at_ns];
         let listening = self.listeners.contains_key(&(dial.to, dial.port));
         if !listening || there.refusals > 0 {
-            (env.trace).numbers(now_ns, dial.from.0, TraceKind::Refuse, numbers);
+            env.trace
+                .numbers(now_ns, dial.from.0, TraceKind::Refuse, numbers);
             return DialResult::Refused(at_ns);
         }
         let conn = self.connect(dial, there.pid);
-        let backlog = (self.listeners).get_mut(&(dial.to, dial.port));
+        let backlog = self.listeners.get_mut(&(dial.to, dial.port));
         let backlog = backlog.expect("the listener exists");
         if backlog.waiting.len() >= BACKLOG_MAX {
             self.remove(conn.slot);
@@ -174,8 +175,10 @@ impl Net {
         }
         let accepted = ConnRef { side: 1, ..conn };
         // Latencies differ, so a later request may be ready earlier.
-        let place = (backlog.waiting).partition_point(|other| other.ready_ns <= at_ns);
-        (backlog.waiting).insert(
+        let place = backlog
+            .waiting
+            .partition_point(|other| other.ready_ns <= at_ns);
+        backlog.waiting.insert(
             place,
             Incoming {
                 ready_ns: at_ns,
@@ -183,8 +186,9 @@ impl Net {
                 from: dial.from_addr,
             },
         );
-        (backlog.waiter).wake_at(env.timers, now_ns, at_ns);
-        (env.trace).numbers(now_ns, dial.from.0, TraceKind::Connect, numbers);
+        backlog.waiter.wake_at(env.timers, now_ns, at_ns);
+        env.trace
+            .numbers(now_ns, dial.from.0, TraceKind::Connect, numbers);
         DialResult::Connected(conn, at_ns)
     }
 

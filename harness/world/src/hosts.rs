@@ -109,7 +109,8 @@ impl World {
         let (main, pid) = self.inner.with(|state, env| {
             assert!(!state.net.machine(host).up, "{host:?} is already running");
             let pid = state.net.host_started(env, host);
-            (env.trace).numbers(env.now_ns, host.0, TraceKind::Start, [pid, 0, 0]);
+            env.trace
+                .numbers(env.now_ns, host.0, TraceKind::Start, [pid, 0, 0]);
             state.host_mut(host).paused = false;
             let main = state.host(host).main.clone();
             (main.expect("the conductor has no process"), pid)
@@ -166,7 +167,7 @@ impl World {
                 Termination::Close | Termination::ResetOnWrite => was.up,
             };
             if affected {
-                (env.trace).numbers(env.now_ns, host.0, kind, [was.pid, 0, 0]);
+                env.trace.numbers(env.now_ns, host.0, kind, [was.pid, 0, 0]);
                 state.host_died(env, host, termination);
             }
             was
@@ -195,7 +196,7 @@ impl World {
             } else {
                 TraceKind::Resume
             };
-            (env.trace).numbers(env.now_ns, host.0, kind, [0; 3]);
+            env.trace.numbers(env.now_ns, host.0, kind, [0; 3]);
             let host = state.host_mut(host);
             host.paused = paused;
             host.main.as_ref().map(|main| main.node.id())
@@ -244,19 +245,21 @@ impl World {
     /// Adds a text event to the trace, and thus to the fingerprint.
     pub fn note(&self, host: HostId, text: fmt::Arguments<'_>) {
         self.inner.with(|_, env| {
-            (env.trace).text(env.now_ns, host.0, TraceKind::Note, text);
+            env.trace.text(env.now_ns, host.0, TraceKind::Note, text);
         });
     }
 
     /// Adds a line to the event log without affecting the fingerprint.
     pub fn log_line(&self, host: HostId, kind: TraceKind, text: fmt::Arguments<'_>) {
-        (self.inner).with(|_, env| env.trace.log_line(env.now_ns, host.0, kind, text));
+        self.inner
+            .with(|_, env| env.trace.log_line(env.now_ns, host.0, kind, text));
     }
 
     /// Adds a numeric event to the trace, and thus to the fingerprint.
     pub fn note_numbers(&self, host: HostId, numbers: [u64; 3]) {
         self.inner.with(|_, env| {
-            (env.trace).numbers(env.now_ns, host.0, TraceKind::Note, numbers);
+            env.trace
+                .numbers(env.now_ns, host.0, TraceKind::Note, numbers);
         });
     }
 

@@ -74,11 +74,13 @@ impl World {
 
     /// Adds an event to the trace, and thus to the fingerprint.
     pub fn record(&self, host: HostId, kind: TraceKind, numbers: [u64; 3]) {
-        (self.inner).with(|_, env| env.trace.numbers(env.now_ns, host.0, kind, numbers));
+        self.inner
+            .with(|_, env| env.trace.numbers(env.now_ns, host.0, kind, numbers));
     }
 
     /// Like [`Self::record`], for a fault between two hosts.
     pub fn record_link(&self, from: HostId, to: HostId, what: fmt::Arguments<'_>) {
-        (self.inner).with(|_, env| env.trace.link(env.now_ns, from.0, to.0, what));
+        self.inner
+            .with(|_, env| env.trace.link(env.now_ns, from.0, to.0, what));
     }
 }

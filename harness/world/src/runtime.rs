@@ -86,7 +86,7 @@ impl Runtime for SimRuntime {
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         if self.process.act(|_, _| ()).is_some() {
-            (self.node).spawn(guarded(self.process.clone(), name, task));
+            self.node.spawn(guarded(self.process.clone(), name, task));
         }
     }
 
@@ -143,14 +143,16 @@ impl Runtime for SimRuntime {
         let seed = self.process.inner.config.seed;
         let opened = self.process.act(|state, env| {
             let mine = |directory: &Directory| directory.host == host;
-            let known = (state.directories.iter())
+            let known = state
+                .directories
+                .iter()
                 .position(|directory| mine(directory) && directory.name == dir);
             let index = known.unwrap_or_else(|| {
                 let nth = state.directories.iter().filter(|d| mine(d)).count();
                 let key = Key::new(seed, "disk")
                     .and(host.index() as u64)
                     .and(nth as u64);
-                (state.directories).push(Directory::new(host, dir, key, disk));
+                state.directories.push(Directory::new(host, dir, key, disk));
                 state.directories.len() - 1
             });
             Some((index, state.directories[index].open(env)?))
@@ -184,7 +186,9 @@ impl Timer for SimTimer {
             return Poll::Pending;
         };
         let host = self.process.host;
-        let clock = (self.process).act(|state, env| (state.host(host).clock, env.now_ns));
+        let clock = self
+            .process
+            .act(|state, env| (state.host(host).clock, env.now_ns));
         let Some((clock, now_ns)) = clock else {
             return Poll::Pending;
         };

@@ -182,7 +182,10 @@ impl Simulator for KillGuard {
         };
         inner.with(|state, env| {
             let is_it = |main: &HostMain| main.node.id() == id;
-            let place = (state.hosts.iter()).position(|host| host.main.as_ref().is_some_and(is_it));
+            let place = state
+                .hosts
+                .iter()
+                .position(|host| host.main.as_ref().is_some_and(is_it));
             if let Some(host) = place.map(HostId::at)
                 && state.net.machine(host).up
             {

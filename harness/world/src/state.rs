@@ -160,7 +160,7 @@ impl Process {
     pub(super) fn act<T>(&self, act: impl FnOnce(&mut State, &mut Env<'_>) -> T) -> Option<T> {
         self.inner.with(|state, env| {
             let machine = state.net.machine(self.host);
-            (machine.runs(self.pid)).then(|| act(state, env))
+            machine.runs(self.pid).then(|| act(state, env))
         })
     }
 
@@ -174,7 +174,8 @@ impl Process {
     pub(super) fn exit(&self) {
         let ended = self.act(|state, env| {
             let numbers = [self.pid, 0, 0];
-            (env.trace).numbers(env.now_ns, self.host.0, TraceKind::Exit, numbers);
+            env.trace
+                .numbers(env.now_ns, self.host.0, TraceKind::Exit, numbers);
             state.host_died(env, self.host, Termination::Close);
         });
         if ended.is_some() {

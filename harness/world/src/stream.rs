@@ -52,7 +52,7 @@ impl AsyncRead for SimRead {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let conn = self.conn;
-        (self.process)
+        self.process
             .act(|state, env| state.net.poll_read(env, conn, cx, into))
             .unwrap_or(Poll::Pending)
     }
@@ -73,7 +73,7 @@ impl AsyncWrite for SimWrite {
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
         let conn = self.conn;
-        (self.process)
+        self.process
             .act(|state, env| state.net.poll_write(env, conn, cx, data))
             .unwrap_or(Poll::Pending)
     }
@@ -131,7 +131,7 @@ impl Listener for SimListener {
         let port = self.addr.port();
         let serial = self.serial;
         let accepted = poll_fn(|cx| {
-            (self.process)
+            self.process
                 .act(|state, env| state.net.poll_accept(env, host, port, serial, cx))
                 .unwrap_or(Poll::Pending)
         });
@@ -175,7 +175,8 @@ pub(super) async fn connect(
         let from_ip = state.host(process.host).ip;
         let dial = state.net.dial(process.host, from_ip, to, addr.port());
         let numbers = [to.index() as u64, addr.port().into(), 0];
-        (env.trace).numbers(env.now_ns, process.host.0, TraceKind::Dial, numbers);
+        env.trace
+            .numbers(env.now_ns, process.host.0, TraceKind::Dial, numbers);
         Some(dial)
     });
     let Some(dial) = dial.unwrap_or_default() else {
@@ -222,7 +223,8 @@ async fn send_request(process: &Process, dial: &Dial, attempt: u32) -> (DialResu
         let verdict = state.net.arrive(env, dial);
         if verdict == DialResult::Lost {
             let numbers = [dial.to.index() as u64, dial.port.into(), attempt.into()];
-            (env.trace).numbers(env.now_ns, dial.from.0, TraceKind::Lost, numbers);
+            env.trace
+                .numbers(env.now_ns, dial.from.0, TraceKind::Lost, numbers);
         }
         verdict
     });

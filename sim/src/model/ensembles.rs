@@ -242,7 +242,10 @@ impl Ensembles {
     /// applies only if the ensemble has lost all its data directories and has committed nothing but
     /// its first configuration.
     fn end_if_unused(&mut self, id: EnsembleId, exemptions: &mut Exemptions) {
-        let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
+        let is_held = self
+            .directories
+            .values()
+            .any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {
             self.lineage.clear();
             exemptions.grant(Exemption::UnusedBootstrap);

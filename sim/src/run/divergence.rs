@@ -92,7 +92,9 @@ impl DivergencePhase {
         self.start(&majority).await;
         self.write(path, BAD_VERSION, trees[&leader].zxid).await?;
 
-        let load = (rng.chance(500)).then(|| self.start_client("/", ANY_VERSION, None));
+        let load = rng
+            .chance(500)
+            .then(|| self.start_client("/", ANY_VERSION, None));
         self.start(&witnesses).await;
         let serving = |model: &ClusterModel| {
             let serving = members.iter().filter(|id| model.server(**id).serves());
@@ -230,7 +232,10 @@ impl DivergencePhase {
     fn start_client(&mut self, path: &str, version: i32, until: Option<Zxid>) -> HostId {
         let stream = self.builder.stream.clone();
         let path = path.to_string();
-        let servers = (self.machines.values()).map(|(_, ip)| SocketAddr::new(*ip, CLIENT_PORT));
+        let servers = self
+            .machines
+            .values()
+            .map(|(_, ip)| SocketAddr::new(*ip, CLIENT_PORT));
         let timeout_ms = config::narrow(self.builder.scenario.settings.timing.session_timeout_ms);
         let config = ClientConfig {
             backoff_ms: config::narrow(THINK_MS),

@@ -42,7 +42,10 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
     let disk = scenario.disk;
     let disk_us = disk.write.usual_us().saturating_add(disk.sync.usual_us());
     // The write may queue behind earlier writes.
-    let near_us = (peers.usual_us().saturating_mul(2)).saturating_add(disk_us.saturating_mul(3));
+    let near_us = peers
+        .usual_us()
+        .saturating_mul(2)
+        .saturating_add(disk_us.saturating_mul(3));
     let links = scenario.network.links.iter();
     let far_ms = links.map(|link| link.round_trip_ms).max().unwrap_or(0);
     (near_us / 1000)
@@ -77,8 +80,11 @@ fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
 /// one message, and the chunks of a snapshot; a learner sends the requests of its clients. With a
 /// smaller backlog limit, such a burst would never get through.
 pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
-    let chunks_bytes = (sizes.snapshot_chunk_bytes).saturating_mul(SNAPSHOT_CHUNKS_MAX.into());
-    (sizes.learner_window_bytes)
+    let chunks_bytes = sizes
+        .snapshot_chunk_bytes
+        .saturating_mul(SNAPSHOT_CHUNKS_MAX.into());
+    sizes
+        .learner_window_bytes
         .saturating_mul(2)
         .saturating_add(chunks_bytes)
         .saturating_add(sizes.backlog_bytes_max)
@@ -88,7 +94,9 @@ pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
 /// that the client may have in flight. With a smaller backlog limit the client would be
 /// disconnected repeatedly, however fast it reads.
 pub(super) fn client_bytes_min(sizes: &Sizes) -> u64 {
-    (sizes.conn_requests_max).saturating_mul(2 * SMALL_RESPONSE_BYTES as u64)
+    sizes
+        .conn_requests_max
+        .saturating_mul(2 * SMALL_RESPONSE_BYTES as u64)
 }
 
 /// True if the generated limits, which are small, would be the bottleneck: over long distances or
@@ -236,8 +244,10 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         // four session timeouts for each response.
         let workloads = scenario.settings.workloads.iter();
         let think_ms = workloads.map(|w| w.think_ms_max).max();
-        let finish_ms =
-            (timing.session_timeout_ms.saturating_mul(8)).saturating_add(think_ms.unwrap_or(0));
+        let finish_ms = timing
+            .session_timeout_ms
+            .saturating_mul(8)
+            .saturating_add(think_ms.unwrap_or(0));
         phases.recovery_ms = phases
             .recovery_ms
             .max(elections_ms)
@@ -383,7 +393,9 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
 /// next status messages are late.
 pub fn election_ms_max(timing: &Timing) -> u64 {
     let ticks = timing.init_limit.saturating_add(timing.sync_limit);
-    (timing.tick_ms.saturating_mul(ticks))
+    timing
+        .tick_ms
+        .saturating_mul(ticks)
         .saturating_add(timing.notify_wait_ms_max)
         .saturating_add(timing.finalize_wait_ms)
         .saturating_add(timing.recovery_ms_max)

@@ -549,11 +549,17 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     if settings.has(Feature::Bursts) {
         let bytes = rng.range(4_000, 8_000);
         let depth = rng.range(100, 400);
-        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 40, bytes, depth));
-        (settings.workloads).push(one(WorkloadKind::Mix, faults_ms / 6, 64, depth));
+        settings
+            .workloads
+            .push(one(WorkloadKind::Bursts, faults_ms / 40, bytes, depth));
+        settings
+            .workloads
+            .push(one(WorkloadKind::Mix, faults_ms / 6, 64, depth));
         // These bursts fit into the request queue, but their responses exceed the buffer.
         let depth = settings.sizes.conn_requests_max.min(150);
-        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 20, 3 * bytes, depth));
+        settings
+            .workloads
+            .push(one(WorkloadKind::Bursts, faults_ms / 20, 3 * bytes, depth));
     }
     if settings.has(Feature::FanOut) {
         let cache = one(WorkloadKind::Caches, faults_ms / 30, 8, 24);
@@ -563,7 +569,9 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         });
     }
     if settings.has(Feature::LargeValues) {
-        (settings.workloads).push(one(WorkloadKind::Bursts, faults_ms / 16, 1_000_000, 2));
+        settings
+            .workloads
+            .push(one(WorkloadKind::Bursts, faults_ms / 16, 1_000_000, 2));
     }
     if settings.has(Feature::BusyUplink) {
         let value_ms = rng.range(500, 2_000);
@@ -581,15 +589,21 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     }
     if settings.has(Feature::Costly) {
         // Remove the hostile clients, whose requests could exceed this profile's limit on work.
-        (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);
-        (settings.workloads).push(one(WorkloadKind::Costly, faults_ms / 200, 8, 1));
+        settings
+            .workloads
+            .retain(|workload| workload.kind != WorkloadKind::Hostile);
+        settings
+            .workloads
+            .push(one(WorkloadKind::Costly, faults_ms / 200, 8, 1));
     }
     if !settings.has(Feature::Idle) && rng.chance(250) {
         let reader = one(WorkloadKind::SyncReader, faults_ms / 120, 8, 1);
         settings.workloads.extend([reader.clone(), reader]);
     }
     if settings.has(Feature::ReadOnlyMode) {
-        (settings.workloads).push(one(WorkloadKind::ReadOnly, faults_ms / 200, 8, 1));
+        settings
+            .workloads
+            .push(one(WorkloadKind::ReadOnly, faults_ms / 200, 8, 1));
     }
 }
 

@@ -125,7 +125,9 @@ pub fn server_config(
                 ..Accounts::default()
             },
             members: member_config,
-            read_only_wait_ms: (scenario.settings.has(Feature::ReadOnlyMode))
+            read_only_wait_ms: scenario
+                .settings
+                .has(Feature::ReadOnlyMode)
                 .then_some(timing.tick_ms),
             audit: None,
             slow_request_ms: Some(timing.tick_ms),

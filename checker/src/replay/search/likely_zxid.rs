@@ -58,6 +58,8 @@ impl Search<'_, '_, '_> {
             marks: &[],
         };
         let count = sent.count();
-        (self.free_zxids).count_free(&window, &self.replay.assigned, count) < count
+        self.free_zxids
+            .count_free(&window, &self.replay.assigned, count)
+            < count
     }
 }

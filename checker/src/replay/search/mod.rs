@@ -341,7 +341,11 @@ impl Search<'_, '_, '_> {
     /// after item `at`. That violation is the one to report, because the earlier failures resulted
     /// only from trying wrong alternatives.
     fn violation_of_exhausted(&mut self, at: usize) -> Option<Box<Violation>> {
-        let (_, placed) = (self.attempt.exhausted.take()).filter(|(item, _)| *item > at)?;
+        let (_, placed) = self
+            .attempt
+            .exhausted
+            .take()
+            .filter(|(item, _)| *item > at)?;
         self.replay.reset();
         violated_property::replay_with(self.replay, &placed).err()
     }

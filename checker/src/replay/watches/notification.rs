@@ -85,7 +85,7 @@ impl<'h> Watcher<'_, 'h> {
             }
             Cause::None if again => {
                 let unexplained = (!is_for_restored_watch).then_some(index);
-                (connection.during_set_watches).push(EarlyNotification {
+                connection.during_set_watches.push(EarlyNotification {
                     event,
                     path,
                     unexplained,
@@ -105,7 +105,9 @@ impl<'h> Watcher<'_, 'h> {
         notified: Notification,
         path: &'h str,
     ) -> Cause {
-        let unseen = (self.order).is_none_or(|order| events::may_be_unseen(order, notified));
+        let unseen = self
+            .order
+            .is_none_or(|order| events::may_be_unseen(order, notified));
         let connection = self.connections.entry(process).or_default();
         // A setWatches in flight may have generated the notification.
         let from_set_watches = notified.zxid <= 0 && !connection.set_watches_pending.is_empty();

@@ -46,7 +46,8 @@ impl<'a> FailedWrites<'a> {
         let mut in_time = failed.iter().filter(|call| Some(call.call) <= observer.ret);
         // A compare-and-set cannot have taken effect unless the key held the expected value.
         let writer = in_time.rfind(|call| match &call.argument {
-            Form::Seq(pair) if call.f == "cas" => (pair.first())
+            Form::Seq(pair) if call.f == "cas" => pair
+                .first()
                 .is_some_and(|from| *from == Form::Nil || index.may_hold(observer, from)),
             _ => true,
         })?;
@@ -121,7 +122,8 @@ impl<'a> Index<'a> {
         let key = key(observer);
         let text = unquoted(value)?;
         let of_key = self.failed.range((key.clone(), String::new())..);
-        let parts: Vec<_> = (of_key.take_while(|((other, _), _)| *other == key))
+        let parts: Vec<_> = of_key
+            .take_while(|((other, _), _)| *other == key)
             .filter(|(_, calls)| calls.iter().any(|call| call.f == "append"))
             .filter_map(|((_, part), calls)| Some((unquoted(part)?, calls)))
             .filter(|(part, _)| !part.is_empty())

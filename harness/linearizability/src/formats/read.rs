@@ -225,7 +225,9 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<Parsed, FormatError
     } else {
         jepsen::normalise(calls)?
     };
-    let model = (settings.model).map_or_else(|| jepsen::model_of(&calls), Ok)?;
+    let model = settings
+        .model
+        .map_or_else(|| jepsen::model_of(&calls), Ok)?;
     if let Some(start) = &settings.start {
         calls.extend(jepsen::at_start(model, start)?);
     }

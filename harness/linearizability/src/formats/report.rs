@@ -24,7 +24,9 @@ impl Report {
     pub fn new<M: Model>(input: &ModelHistory<M>, verdict: Verdict) -> Report {
         let record = |index: usize, part: &str| {
             let operation = &input.history[index];
-            let words = (input.model).describe_operation(&operation.op, operation.outcome.as_ref());
+            let words = input
+                .model
+                .describe_operation(&operation.op, operation.outcome.as_ref());
             let until = operation
                 .ret
                 .map_or("never".to_owned(), |ret| ret.to_string());

@@ -84,7 +84,9 @@ pub(super) fn check<M: Inferable>(
         match judge.check_object(indices) {
             Verdict::Valid(found) => {
                 let found = found.operations.into_iter();
-                (order.operations).extend(found.map(|place| indices[place as usize] as u32));
+                order
+                    .operations
+                    .extend(found.map(|place| indices[place as usize] as u32));
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             Verdict::Invalid(mut violation) => {
@@ -133,7 +135,7 @@ impl<M: Inferable> Judge<'_, M> {
     /// Checks the operations with these indices. The verdict refers to positions in `indices`.
     fn check_object(&mut self, indices: &[usize]) -> Verdict {
         let case = self.case;
-        let object: Vec<_> = (indices.iter().map(|at| case.history[*at].clone())).collect();
+        let object: Vec<_> = indices.iter().map(|at| case.history[*at].clone()).collect();
         let mut violation = match self.search(&object, None, u64::MAX) {
             Verdict::Invalid(violation) => violation,
             verdict => return verdict,

@@ -121,7 +121,9 @@ fn cite(operation: &Operation, values: &[Symbol], symbols: &Symbols) -> String {
             None => description,
         };
     }
-    let entries: Vec<String> = (operation.entries.iter())
+    let entries: Vec<String> = operation
+        .entries
+        .iter()
         .filter(|entry| values.contains(&entry.value))
         .take(ENTRIES_SHOWN_MAX)
         .map(|entry| match entry.position {

@@ -105,7 +105,8 @@ fn latest_successes<'a>(
 
 fn check_value(value: &Value, replicas: &[Replica], findings: &mut Findings) {
     // The latest final read that has the value.
-    let holder = (replicas.iter())
+    let holder = replicas
+        .iter()
         .filter(|it| it.last.has(value))
         .map(|it| it.last.operation)
         .max_by_key(|it| it.call);
@@ -130,7 +131,9 @@ fn check_value(value: &Value, replicas: &[Replica], findings: &mut Findings) {
             (Some(_), None) => continue,
             // The removal explains the difference only if it can have taken effect after the
             // holder's read, and so not if this replica lacked the value before that read.
-            (Some(_), Some(holder)) => ([last].into_iter().chain(previous))
+            (Some(_), Some(holder)) => [last]
+                .into_iter()
+                .chain(previous)
                 .find(|it| it.misses(value) && it.operation.precedes(holder)),
         };
         match proof {

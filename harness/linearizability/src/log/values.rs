@@ -24,7 +24,8 @@ pub(super) type Values<'a> = BTreeMap<Symbol, Value<'a>>;
 
 /// Returns the committed values of the operations on one key.
 pub(super) fn infer<'a>(operations: &[&'a Operation], findings: &mut Findings) -> Values<'a> {
-    let appends: FxHashMap<Symbol, &Operation> = (operations.iter())
+    let appends: FxHashMap<Symbol, &Operation> = operations
+        .iter()
         .filter(|it| it.function == Function::Append)
         .map(|it| (it.argument, *it))
         .collect();

@@ -144,14 +144,18 @@ impl Builder<'_> {
     fn add_unobserved(&mut self, list: &List<'_>) {
         let key = list.key;
         let missed = |element| Reason::Missed { key, element };
-        let writers: BTreeMap<usize, Symbol> = (list.appends.iter())
+        let writers: BTreeMap<usize, Symbol> = list
+            .appends
+            .iter()
             .filter(|(_, it)| it.is_final && !it.is_observed && self.committed[it.writer])
             .map(|(element, append)| (append.writer, *element))
             .collect();
         let Some(&any_element) = writers.values().next() else {
             return;
         };
-        let (updaters, readers): (Vec<usize>, Vec<usize>) = (list.reads.iter())
+        let (updaters, readers): (Vec<usize>, Vec<usize>) = list
+            .reads
+            .iter()
             .filter(|read| read.version == Some(list.order))
             .map(|read| read.reader)
             .partition(|reader| writers.contains_key(reader));

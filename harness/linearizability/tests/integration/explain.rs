@@ -64,7 +64,10 @@ fn evidence(checked: &Checked) -> (String, Vec<String>) {
     let more = (found.states_omitted > 0).then(|| "more".to_string());
     (
         sorted(&format!("{client}{what}")),
-        (found.states.iter().map(|state| sorted(state)))
+        found
+            .states
+            .iter()
+            .map(|state| sorted(state))
             .chain(more)
             .collect(),
     )

@@ -68,12 +68,14 @@ impl DiskControl {
 
     /// Adds a fault to the fingerprint.
     fn trace(env: &mut Env<'_>, host: HostId, what: fmt::Arguments<'_>) {
-        (env.trace).hash(env.now_ns, host.0, TraceKind::DiskFault, what);
+        env.trace
+            .hash(env.now_ns, host.0, TraceKind::DiskFault, what);
     }
 
     /// Describes a fault for the timeline.
     fn log(&self, env: &mut Env<'_>, kind: TraceKind, text: &str) {
-        (env.trace).log_line(env.now_ns, self.host.0, kind, format_args!("{text}"));
+        env.trace
+            .log_line(env.now_ns, self.host.0, kind, format_args!("{text}"));
     }
 
     /// Injects `fault` into the next matching operation on a file whose name starts with `prefix`.
@@ -208,7 +210,7 @@ impl DiskControl {
                     directory.stuck_ns += env.now_ns - since_ns;
                     let at_ns = directory.next_ns();
                     if at_ns != NEVER {
-                        (directory.waiter).wake_at(env.timers, env.now_ns, at_ns);
+                        directory.waiter.wake_at(env.timers, env.now_ns, at_ns);
                     }
                 }
                 (None, false) | (Some(_), true) => {}

@@ -211,7 +211,8 @@ impl Directory {
         lane.last_due_ns = lane.last_due_ns.max(clock_ns) + takes_ns;
         let due_ns = lane.last_due_ns;
         let numbers = [request.token.0, number, due_ns];
-        (env.trace).numbers(env.now_ns, self.host.0, TraceKind::Submit, numbers);
+        env.trace
+            .numbers(env.now_ns, self.host.0, TraceKind::Submit, numbers);
         lane.queue.push_back(Queued {
             due_ns,
             extra_ns,
@@ -294,7 +295,8 @@ impl Directory {
             Err(error) => 1 + *error as u64,
         };
         let numbers = [queued.request.token.0, queued.number, code];
-        (env.trace).numbers(at_ns, self.host.0, TraceKind::Disk, numbers);
+        env.trace
+            .numbers(at_ns, self.host.0, TraceKind::Disk, numbers);
         if self.open == Some(queued.session) {
             let token = queued.request.token;
             self.done.push_back(DiskDone { token, result });

@@ -140,7 +140,11 @@ impl BoundedDelay {
             self.begun.push_back((now, done_ns));
         }
         let bound_ns = self.delay_ns_max();
-        while (self.begun.get(1)).is_some_and(|(_, old_ns)| old_ns + bound_ns < done_ns) {
+        while self
+            .begun
+            .get(1)
+            .is_some_and(|(_, old_ns)| old_ns + bound_ns < done_ns)
+        {
             self.begun.pop_front();
         }
     }

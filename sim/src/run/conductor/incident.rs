@@ -174,7 +174,8 @@ impl Conductor {
 
     pub(super) fn inject_now(&mut self, for_ms: u64, fault: Fault) {
         let planned = PlannedFault::new(0, for_ms, fault);
-        (self.nemesis).inject(self.world.now_ns(), &planned, &mut self.injector);
+        self.nemesis
+            .inject(self.world.now_ns(), &planned, &mut self.injector);
     }
 
     fn restart_on_bad_disk(&mut self, server: ServerId, rng: &mut RandomStream) {
@@ -182,7 +183,8 @@ impl Conductor {
         let mode = rng.pick(&[KillMode::Crash, KillMode::PowerLoss]);
         self.inject_now(rng.log_range(1, 500), Fault::Kill { target, mode });
         if self.scenario.settings.has(Feature::WideCorruption) {
-            (self.nemesis).corrupt_beyond_budget(server.0, rng, &mut self.injector);
+            self.nemesis
+                .corrupt_beyond_budget(server.0, rng, &mut self.injector);
         }
         if self.scenario.settings.has(Feature::ReadErrors) {
             let prefix = rng.pick(&["", "", LOG_PREFIX, LOG_PREFIX, SNAPSHOT_PREFIX, "epoch."]);
@@ -209,7 +211,11 @@ impl Conductor {
     /// True if every member serves, and every voter has its vote.
     fn has_all_members(&self) -> bool {
         let model = self.stream.model();
-        (model.deployment().desired.members()).all(|id| model.server(id).serves())
+        model
+            .deployment()
+            .desired
+            .members()
+            .all(|id| model.server(id).serves())
             && model.voters().has_desired_membership()
             && model.voters().are_voters_admitted()
     }

@@ -107,7 +107,9 @@ impl Conductor {
         let client_results = Arc::default();
         let clients = builder.clients(client_main, &stop, &client_results);
         let setups = config::clients_of(&scenario).into_iter();
-        let near: Vec<_> = (clients.iter().copied())
+        let near: Vec<_> = clients
+            .iter()
+            .copied()
             .zip(setups.map(|setup| setup.near))
             .collect();
         scenario.set_latencies(&world, &servers, &near);

@@ -42,7 +42,9 @@ impl Reconfig {
             self.servers.rotate_left(1);
             let servers = &self.servers;
             let timeout_ms = self.timeout_ms;
-            let client = (self.recorder).open_client(&runtime, servers, timeout_ms, BACKOFF_MS);
+            let client = self
+                .recorder
+                .open_client(&runtime, servers, timeout_ms, BACKOFF_MS);
             if let State::Connected { .. } = client.ready().await {
                 let is_done = self.attempt(&client).await == Ok(true);
                 let _closed = client.close().await;

@@ -243,7 +243,10 @@ impl Trial {
 
     /// Runs the trial on one server. It ends early if a connection fails.
     async fn run<R: Runtime>(&self, actor: &mut Actor<R>) -> Checked<()> {
-        let server = *(actor.servers.choose(&mut actor.rng)).expect("there are servers");
+        let server = *actor
+            .servers
+            .choose(&mut actor.rng)
+            .expect("there are servers");
         let mut limit = TimeLimit::new(actor.rt.clone());
         let mut connections = Vec::new();
         for number in 0..=self.shape.size(Size::Watchers) {
@@ -338,7 +341,10 @@ impl Trial {
 
     fn watches(&self) -> Request {
         let children = (0..self.shape.size(Size::Watches)).map(|n| self.child(n).into());
-        let above = (self.chain.iter()).take(self.shape.size(Size::RecursiveWatches));
+        let above = self
+            .chain
+            .iter()
+            .take(self.shape.size(Size::RecursiveWatches));
         Request::SetWatches(SetWatches {
             relative_zxid: i64::MAX,
             data: children.collect(),

@@ -514,7 +514,9 @@ fn completed(in_flight: &mut VecDeque<SentRequest>, frame: &[u8]) -> Checked<Opt
     if is_sound {
         Ok(Some((header.zxid, header.err == 0)))
     } else {
-        let allowed: Vec<String> = (request.codes.iter())
+        let allowed: Vec<String> = request
+            .codes
+            .iter()
             .map(|code| error_name(code.to_wire()))
             .collect();
         Err(format!(
