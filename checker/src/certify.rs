@@ -451,7 +451,10 @@ struct Tree {
 
 /// The parent's path and the name; None for the root.
 fn split(path: &str) -> Option<(&str, &str)> {
-    let (parent_path, name) = path.rsplit_once('/').filter(|_| path != "/")?;
+    if path == "/" {
+        return None;
+    }
+    let (parent_path, name) = path.rsplit_once('/')?;
     Some((
         if parent_path.is_empty() {
             "/"

@@ -112,8 +112,11 @@ type Part<'h> = (&'h Op, &'h SubReply);
 fn parts<'h>(request: &Request<'h>) -> Vec<Part<'h>> {
     match (request.op, request.reply) {
         (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => {
-            let done = results.iter().all(Result::is_ok);
-            ops.iter().zip(results).filter(|_| done).collect()
+            if results.iter().all(Result::is_ok) {
+                ops.iter().zip(results).collect()
+            } else {
+                Vec::new()
+            }
         }
         (op, Some(reply)) => vec![(op, reply)],
         (_, None) => Vec::new(),
@@ -135,7 +138,10 @@ fn written_at(result: &SubReply) -> Option<i64> {
 }
 
 fn parent(path: &str) -> Option<&str> {
-    let end = path.rfind('/').filter(|_| path != "/")?;
+    if path == "/" {
+        return None;
+    }
+    let end = path.rfind('/')?;
     Some(&path[..end.max(1)])
 }
 
@@ -188,7 +194,7 @@ impl<'h> PartialChecker<'_, 'h> {
         let session = self.prepared.sessions.get(request.session as usize);
         let session = session.map_or(0, |session| session.id);
         let close_op = matches!(request.op, Op::Close);
-        if let Some(&(close, by)) = self.closed.get(&session).filter(|_| !close_op) {
+        if !close_op && let Some(&(close, by)) = self.closed.get(&session) {
             let reason =
                 format!("session {session:#x} was closed at {close:#x} and wrote at {zxid:#x}");
             return Err(Finding {

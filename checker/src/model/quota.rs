@@ -66,8 +66,11 @@ impl Tree<'_> {
         write: QuotaWrite<'_>,
         caller: Caller,
     ) -> Result<(), ErrorCode> {
+        if caller.lenient {
+            return Ok(());
+        }
         let path = self.paths.name(id);
-        let Some((limited, _)) = split(path).filter(|_| !caller.lenient) else {
+        let Some((limited, _)) = split(path) else {
             return Ok(());
         };
         let may_administer = || {

@@ -176,7 +176,10 @@ impl Tree<'_> {
     /// Why the node cannot be removed; nothing has changed then.
     pub fn delete_by_server(&mut self, id: PathId, unused: bool) -> Result<(), Diff> {
         let node = self.node(id);
-        match node.server_deletion.filter(|_| node.exists) {
+        if !node.exists {
+            return Err(Diff::should_fail(id, ErrorCode::NO_NODE));
+        }
+        match node.server_deletion {
             None => Err(Diff::should_fail(id, ErrorCode::NO_NODE)),
             Some(_) if node.children > 0 => Err(Diff::should_fail(id, ErrorCode::NOT_EMPTY)),
             Some(ServerDeletion::Container) if node.creates == 0 && !unused => Err(Diff::Stat {

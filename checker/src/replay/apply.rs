@@ -99,13 +99,17 @@ impl<'c, 'h> Replay<'c, 'h> {
         if uncertain {
             tree.keep_undo();
         }
-        let applied = |call: u64| times.known_before(applied_until(prepared, call));
-        let requests = prepared
-            .requests
-            .iter()
-            .filter(|_| !prepared.is_gamekeeper());
+        let applied = if prepared.is_gamekeeper() {
+            Vec::new()
+        } else {
+            prepared
+                .requests
+                .iter()
+                .map(|request| times.known_before(applied_until(prepared, request.call)))
+                .collect()
+        };
         Replay {
-            applied: requests.map(|request| applied(request.call)).collect(),
+            applied,
             prepared,
             tree,
             unattributed,

@@ -139,8 +139,10 @@ pub fn collect<'h>(
         // A completed close is replayed as an ordinary write, so this candidate then stands only
         // for an expiry before that close. An indeterminate close may have ended the session at any
         // time after it was sent.
-        let indeterminate_close = known.close_sent.filter(|_| close[session] == i64::MAX);
-        let begin = indeterminate_close.map_or(expiry, |sent| sent.min(expiry));
+        let begin = match known.close_sent {
+            Some(sent) if close[session] == i64::MAX => sent.min(expiry),
+            _ => expiry,
+        };
         let number = candidates.list.len() as CandidateIndex;
         candidates.of_session[session].push(number);
         candidates.end_of.push(number);
@@ -214,7 +216,7 @@ fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
                 server_deletion: Some(_),
                 ..
             } = op
-                && let Some(path) = created.or(Some(path).filter(|_| !sequential))
+                && let Some(path) = created.or(if *sequential { None } else { Some(path) })
             {
                 let ttl_ns = ttl_ns(prepared, ttl_ms_of(op));
                 found.push((path, request.call.saturating_add(ttl_ns)));

@@ -202,7 +202,8 @@ fn find_order(
     {
         match order_from_log(replay, log, steps_max / BUDGET_DIVISOR, steps) {
             Ok(watched) => return Ok(watched),
-            Err(violation) => contradicted = violation.filter(|_| history.has_complete_log()),
+            Err(violation) if history.has_complete_log() => contradicted = violation,
+            Err(_) => {}
         }
     }
     // The search ends every session atomically, so it would blame the batches.

@@ -122,7 +122,7 @@ impl<'h> Collector<'h> {
         let created = Observation {
             events: only(EventType::NodeCreated),
             version: None,
-            data: data.filter(|_| czxid == mzxid),
+            data: if czxid == mzxid { data } else { None },
             ..seen
         };
         self.add(czxid, created);

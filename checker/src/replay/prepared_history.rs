@@ -627,7 +627,11 @@ impl<'h> PreparedHistory<'h> {
         let header = &self.history.header;
         let drift = timeout / 1_000_000 * header.clock_drift_ppm.min(1_000_000);
         let timeout = timeout - drift.min(timeout);
-        let renewed = known.renewed.filter(|_| self.is_gamekeeper());
+        let renewed = if self.is_gamekeeper() {
+            known.renewed
+        } else {
+            None
+        };
         let tolerance = header.clock_tolerance_ns();
         renewed.max(known.completed).map_or(0, |base| {
             base.saturating_add(timeout).saturating_sub(tolerance)

@@ -31,7 +31,7 @@ pub fn check(
 ) -> Result<(), Box<Violation>> {
     let is_gamekeeper = prepared.is_gamekeeper();
     // Apache ZooKeeper can disable digest authentication (`DigestAuthenticationProvider.enabled`).
-    if let Some(record) = prepared.rejected_identity.filter(|_| is_gamekeeper) {
+    if is_gamekeeper && let Some(record) = prepared.rejected_identity {
         let reason =
             "digest authentication was rejected, but every name and password is valid".into();
         return Err(prepared.violation(Property::AccessControl, &[record], reason));

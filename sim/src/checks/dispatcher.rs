@@ -70,10 +70,11 @@ impl Dispatcher {
         };
         let seen = adopted.as_ref().unwrap_or(seen);
         // The checks of an ensemble build on a history that has been correct so far.
-        let ensemble = model
-            .ensembles()
-            .id_of(by.server)
-            .filter(|_| findings.violation().is_none());
+        let ensemble = if findings.violation().is_none() {
+            model.ensembles().id_of(by.server)
+        } else {
+            None
+        };
         for &index in &self.readers[FactKind::from(&seen.fact) as usize] {
             let instances = match self.checks[index].lifetime {
                 Lifetime::Ensemble => {

@@ -294,7 +294,11 @@ impl PartialFrame {
         let op = OpCode::from_wire(i32::from_be_bytes(self.field(2)));
         FrameShape {
             bytes: self.bytes(),
-            op: op.filter(|_| self.has_op && self.received_bytes >= HEADER_BYTES),
+            op: if self.has_op && self.received_bytes >= HEADER_BYTES {
+                op
+            } else {
+                None
+            },
         }
     }
 

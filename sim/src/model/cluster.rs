@@ -234,9 +234,11 @@ impl ClusterModel {
 
     /// The transaction that a delivery by `server` would add to the committed log.
     pub fn first_commit(&self, server: ServerId, zxid: Zxid, hash: u32) -> Option<Commit> {
-        self.log
-            .find_uncommitted(zxid, hash)
-            .filter(|_| !self.is_in_other_ensemble(server))
+        let commit = self.log.find_uncommitted(zxid, hash)?;
+        if self.is_in_other_ensemble(server) {
+            return None;
+        }
+        Some(commit)
     }
 
     pub fn progress(&self) -> &Progress {

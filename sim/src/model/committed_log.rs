@@ -62,11 +62,13 @@ impl CommittedLog {
     /// The total size of the transactions after `zxid`, in bytes. Returns `None` if the log lacks some
     /// of them.
     pub fn bytes_after(&self, zxid: Zxid) -> Option<usize> {
-        let later = self.by_zxid.range(Zxid(zxid.0 + 1)..);
-        let bytes: Option<usize> = later
+        if self.is_closed {
+            return None;
+        }
+        self.by_zxid
+            .range(Zxid(zxid.0 + 1)..)
             .map(|(_, index)| index.map(|it| self.commits[it].bytes))
-            .sum();
-        bytes.filter(|_| !self.is_closed)
+            .sum()
     }
 
     /// When the last transaction was committed; 0 if none was.
@@ -123,7 +125,10 @@ impl CommittedLog {
 
     /// Decodes the transaction with this checksum, unless a server has already delivered its zxid.
     pub(super) fn find_uncommitted(&self, zxid: Zxid, hash: u32) -> Option<Commit> {
-        let payloads = self.proposed.get(&zxid).filter(|_| !self.is_closed)?;
+        if self.is_closed {
+            return None;
+        }
+        let payloads = self.proposed.get(&zxid)?;
         let payload = payloads.iter().find(|it| crc32fast::hash(it) == hash)?;
         let (header, txn) = txn::decode(payload).ok()?;
         Some(Commit {

@@ -63,10 +63,10 @@ fn published(reported: &Configuration, members: &MemberEntries) -> String {
 fn with_role(text: &str, role: &str) -> impl Iterator<Item = ServerId> {
     text.lines().filter_map(move |line| {
         let (id, rest) = line.strip_prefix("server.")?.split_once('=')?;
-        id.parse()
-            .ok()
-            .filter(|_| rest.contains(role))
-            .map(ServerId)
+        if !rest.contains(role) {
+            return None;
+        }
+        id.parse().ok().map(ServerId)
     })
 }
 

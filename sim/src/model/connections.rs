@@ -82,7 +82,11 @@ impl Connection {
 
     fn send(&mut self, frame: &ServerFrame<'_>) {
         self.frames_sent += 1;
-        let header = frame.header.filter(|_| !frame.is_notification());
+        let header = if frame.is_notification() {
+            None
+        } else {
+            frame.header
+        };
         let index =
             header.and_then(|header| self.pending.iter().position(|it| it.xid == header.xid));
         self.answered = index.and_then(|index| self.pending.remove(index));

@@ -20,15 +20,15 @@ pub struct ClientFrame<'a> {
 
 impl<'a> ClientFrame<'a> {
     pub fn new(bytes: &'a [u8], is_first: bool) -> ClientFrame<'a> {
-        let (header, body) = RequestHeader::split(bytes)
-            .ok()
-            .filter(|_| !is_first)
-            .unzip();
+        let (connect, parts) = if is_first {
+            (ConnectRequest::from_slice(bytes).ok(), None)
+        } else {
+            (None, RequestHeader::split(bytes).ok())
+        };
+        let (header, body) = parts.unzip();
         ClientFrame {
             bytes,
-            connect: is_first
-                .then(|| ConnectRequest::from_slice(bytes).ok())
-                .flatten(),
+            connect,
             header,
             body: body.unwrap_or_default(),
             request: OnceCell::new(),
@@ -72,12 +72,15 @@ pub struct ServerFrame<'a> {
 
 impl<'a> ServerFrame<'a> {
     pub fn new(bytes: &'a [u8], is_first: bool) -> ServerFrame<'a> {
-        let (header, body) = ReplyHeader::split(bytes).ok().filter(|_| !is_first).unzip();
+        let (connect, parts) = if is_first {
+            (ConnectResponse::from_slice(bytes).ok(), None)
+        } else {
+            (None, ReplyHeader::split(bytes).ok())
+        };
+        let (header, body) = parts.unzip();
         ServerFrame {
             bytes,
-            connect: is_first
-                .then(|| ConnectResponse::from_slice(bytes).ok())
-                .flatten(),
+            connect,
             header,
             body: body.unwrap_or_default(),
             notification: OnceCell::new(),

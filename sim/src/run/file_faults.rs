@@ -72,8 +72,13 @@ impl FileFaults {
         is_readable: bool,
     ) {
         let bytes = disk.durable_bytes(file).unwrap_or_default();
-        let left = bytes.get(range.start as usize..range.end as usize);
-        let left = left.filter(|_| is_readable).map(<[u8]>::to_vec);
+        let left = if is_readable {
+            bytes
+                .get(range.start as usize..range.end as usize)
+                .map(<[u8]>::to_vec)
+        } else {
+            None
+        };
         let file = file.to_string();
         let site = CorruptionSite { file, left, range };
         self.corruption_sites.entry(server).or_default().push(site);

@@ -56,8 +56,12 @@ pub(super) fn generate(scenario: &Scenario) -> Vec<PlannedFault> {
         PlannedFault::new(at_ms, faults_ms - at_ms, generate_error(rng, target))
     };
     let mut plan: Vec<PlannedFault> = (0..count).map(planned).collect();
-    let renames = plan.iter().filter_map(rename_error_with);
-    let renames = Vec::from_iter(renames.filter(|_| rng.chance(RENAME_TOO_PERMILLE)));
+    let mut renames = Vec::new();
+    for rename in plan.iter().filter_map(rename_error_with) {
+        if rng.chance(RENAME_TOO_PERMILLE) {
+            renames.push(rename);
+        }
+    }
     plan.extend(renames);
     plan
 }

@@ -52,11 +52,13 @@ impl Change {
             next: next.clone(),
             changes_roles: current != next,
             request,
-            addresses: next
-                .members()
-                .filter(|_| !is_incremental)
-                .map(|id| format!("server.{id}={}:", hosts[&id]))
-                .collect(),
+            addresses: if is_incremental {
+                Vec::new()
+            } else {
+                next.members()
+                    .map(|id| format!("server.{id}={}:", hosts[&id]))
+                    .collect()
+            },
         }
     }
 

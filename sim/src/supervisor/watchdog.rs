@@ -92,7 +92,7 @@ impl Watchdog {
         let is_endless = now.cpu > step_begun.cpu + self.limits.step_cpu
             || now.resident_bytes > step_begun.resident_bytes + self.limits.step_bytes
             || self.blocked_samples > self.limits.blocked_samples;
-        if let Some(step) = now.step.filter(|_| is_endless) {
+        if is_endless && let Some(step) = now.step {
             Some(Alarm::Step(step))
         } else if now.cpu > second_begun.cpu + self.limits.second_cpu {
             Some(Alarm::Clock)

@@ -134,7 +134,7 @@ impl<'h> Watcher<'_, 'h> {
                 None
             };
             if let Some(of) = &of {
-                let sole = of.first().copied().filter(|_| of.len() == 1);
+                let sole = if of.len() == 1 { Some(of[0]) } else { None };
                 cause = match cause {
                     Cause::Watch(record, known) => Cause::Watch(record, known.or(sole)),
                     Cause::PossibleWatch | Cause::None => Cause::Watch(origin.record, sole),
@@ -185,12 +185,19 @@ impl<'h> Watcher<'_, 'h> {
         event: EventType,
         path: &str,
     ) -> Result<(), Box<Violation>> {
-        let Some(order) = self.order.filter(|_| zxid > 0) else {
+        if zxid <= 0 {
+            return Ok(());
+        }
+        let Some(order) = self.order else {
             return Ok(());
         };
-        let mut fired = events::events(order, path).iter();
-        let did = fired.any(|fired| (fired.zxid, fired.event) == (zxid, event));
-        let Some(other) = order.transaction_at(zxid).filter(|_| !did) else {
+        if events::events(order, path)
+            .iter()
+            .any(|fired| (fired.zxid, fired.event) == (zxid, event))
+        {
+            return Ok(());
+        }
+        let Some(other) = order.transaction_at(zxid) else {
             return Ok(());
         };
         let other = self.prepared.request(other);

@@ -160,7 +160,10 @@ pub fn stale_after_sync(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
             let sync = &run.requests[pair[0]];
             let read = &run.requests[pair[1]];
             let synced = sync.is_sync() && sync.result.is_some_and(Result::is_ok);
-            let Some(newest) = read.newest().filter(|_| synced && read.is_read()) else {
+            if !synced || !read.is_read() {
+                continue;
+            }
+            let Some(newest) = read.newest() else {
                 continue;
             };
             let writes = writes_by_zxid(run);

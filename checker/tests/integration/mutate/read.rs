@@ -66,9 +66,12 @@ fn outdated<'a, 'h>(
         .filter(|read| data_length_read(read) > 0)
         .collect();
     for read in &reads {
-        let Some(stat) = read.stat().filter(|_| run.is_alone(read)) else {
+        let Some(stat) = read.stat() else {
             continue;
         };
+        if !run.is_alone(read) {
+            continue;
+        }
         let Some(write) = run
             .writes
             .get(&stat.mzxid)

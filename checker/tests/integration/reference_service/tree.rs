@@ -19,7 +19,10 @@ impl ReferenceService {
                 recursive_in_child_table,
             );
         }
-        let Some(path) = op.path().filter(|_| !matches!(op, Op::Sync { .. })) else {
+        if matches!(op, Op::Sync { .. }) {
+            return Ok(Reply::Done);
+        }
+        let Some(path) = op.path() else {
             return Ok(Reply::Done);
         };
         let tree = self.log[self.clients[client].position].tree.clone();
@@ -165,8 +168,12 @@ impl ReferenceService {
             Some(node) => Ok(node.clone()),
         };
         let only = |acl: &[Acl]| {
-            let identity = self.clients[client].identity.clone();
-            identity.filter(|_| &*acl[0].identity.scheme == "auth")
+            let identity = self.clients[client].identity.clone()?;
+            if &*acl[0].identity.scheme == "auth" {
+                Some(identity)
+            } else {
+                None
+            }
         };
         let version_is = |wanted: i32, actual: i32| {
             if wanted == -1 || wanted == actual {

@@ -69,7 +69,9 @@ impl Dense {
             0..=3 => self.lose(lossy),
             4..=6 => {
                 let found = self.unacked.get_mut(&lossy).and_then(VecDeque::pop_front);
-                if let Some(op) = found.filter(|_| !self.rng.one_in(6)) {
+                if let Some(op) = found
+                    && !self.rng.one_in(6)
+                {
                     let _ = self.apply(lossy, &op);
                 }
             }

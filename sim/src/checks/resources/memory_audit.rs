@@ -96,7 +96,11 @@ impl Check for MemoryAudit {
             }
             Fact::Event(&Event::Delivered { zxid, .. }) if serves => {
                 // After a rollback, a zxid no longer identifies an entry.
-                let entry = model.log().get(zxid).filter(|_| !model.is_rolled_back());
+                let entry = if model.is_rolled_back() {
+                    None
+                } else {
+                    model.log().get(zxid)
+                };
                 self.replication
                     .record_delivered(zxid, entry.map_or(0, |it| it.bytes));
             }

@@ -95,15 +95,17 @@ impl MemoryRejection {
             } else if self.was_short {
                 findings.reach(probe);
             }
-            let found = objection
-                .filter(|_| waits >= NEEDLESS_WAITS_MAX)
-                .map(|objection| {
-                    format!(
-                        "lets {} wait for the memory of {need}, although {objection}; {}",
-                        socket.name(),
-                        pool.describe_free()
-                    )
-                });
+            let found = if waits >= NEEDLESS_WAITS_MAX
+                && let Some(objection) = objection
+            {
+                Some(format!(
+                    "lets {} wait for the memory of {need}, although {objection}; {}",
+                    socket.name(),
+                    pool.describe_free()
+                ))
+            } else {
+                None
+            };
             forbid_while_running(Invariant::MemoryRejection, found, seen, process, findings);
         }
         self.was_short = pool.is_short();

@@ -185,8 +185,11 @@ impl Availability {
             // A server that has installed a snapshot was unavailable since the last tick.
             let snapshots = servers[*server].snapshots_installed;
             let has_installed = std::mem::replace(&mut history.snapshots, snapshots) != snapshots;
-            let since = history.available_since.filter(|_| !has_installed);
-            history.available_since = available.contains(server).then(|| since.unwrap_or(now_ns));
+            let since = match history.available_since {
+                Some(since) if !has_installed => since,
+                _ => now_ns,
+            };
+            history.available_since = available.contains(server).then_some(since);
             history.is_prompt = self.bounds.meets_conditions
                 && history
                     .available_since

@@ -58,9 +58,11 @@ impl HealthyQuorum {
         for member in members {
             let is_quiet = machines.before.get(&member.0).map(|it| it.breaks)
                 == Some(machines.now[&member.0].breaks);
-            let since_ns = since_before.get(&member).filter(|_| is_quiet);
-            self.members
-                .insert(member, since_ns.copied().unwrap_or(now_ns));
+            let since_ns = match since_before.get(&member) {
+                Some(&since_ns) if is_quiet => since_ns,
+                _ => now_ns,
+            };
+            self.members.insert(member, since_ns);
         }
     }
 

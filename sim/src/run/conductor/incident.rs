@@ -114,9 +114,11 @@ impl Conductor {
         } else {
             0
         };
-        for server in spared.iter().filter(|_| pause_ms > 0) {
-            let target = Target::Server(server.0);
-            self.inject_now(pause_ms, Fault::Pause { target });
+        if pause_ms > 0 {
+            for server in spared {
+                let target = Target::Server(server.0);
+                self.inject_now(pause_ms, Fault::Pause { target });
+            }
         }
         let mut mounted = Vec::new();
         let mut unmounted = Vec::new();
@@ -155,7 +157,11 @@ impl Conductor {
         let model = self.stream.model();
         let is_chosen = model.deployment().desired.voters.len() > 1
             && fork(self.scenario.seed, "unnoticed incident").chance(UNNOTICED_PERMILLE);
-        model.servers().leader().filter(|_| is_chosen)
+        if is_chosen {
+            model.servers().leader()
+        } else {
+            None
+        }
     }
 
     /// Leaves the leader with half-open links. A power cut alone would not, because the rebooted

@@ -184,7 +184,9 @@ impl Conductor {
             });
         }
         self.converge(&survivors).await;
-        if let Some(full_disk) = full_disk.filter(|_| !self.has_failed()) {
+        if let Some(full_disk) = full_disk
+            && !self.has_failed()
+        {
             self.converge_full_disk(full_disk, &survivors).await;
         }
         if !self.has_failed() {
@@ -556,8 +558,11 @@ impl Conductor {
         let mut digests = BTreeSet::new();
         for server in survivors {
             let server = model.server(*server);
+            if !server.serves() {
+                return false;
+            }
             let reported = &server.process.reported;
-            let Some(zxid) = reported.applied.filter(|_| server.serves()) else {
+            let Some(zxid) = reported.applied else {
                 return false;
             };
             zxids.insert(zxid);

@@ -412,9 +412,12 @@ impl Operator {
                 self.deploy(|it| it.releases.install(*server, *level_max));
             }
             Step::RaiseLevel(_) => {
+                if is_over {
+                    return true;
+                }
                 let model = self.model();
-                let Some(leader) = model.servers().leader().filter(|_| !is_over) else {
-                    return is_over;
+                let Some(leader) = model.servers().leader() else {
+                    return false;
                 };
                 let logged = model.server(leader).process.reported.configuration.as_ref();
                 if logged.is_none_or(|it| it.level < FeatureLevel::LATEST) {

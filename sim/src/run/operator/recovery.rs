@@ -25,9 +25,12 @@ impl Operator {
         let mut voters: Vec<ServerId> = desired.voters.iter().copied().collect();
         rng.shuffle(&mut voters);
         let is_intact = |id: &&ServerId| members.contains(id) && !nemesis.is_corrupt(id.0);
-        let Some(&survivor) = voters.iter().find(is_intact).filter(|_| voters.len() > 1) else {
+        let Some(&survivor) = voters.iter().find(is_intact) else {
             return false;
         };
+        if voters.len() == 1 {
+            return false;
+        }
         let lost = voters.len().div_ceil(2);
         voters.retain(|id| *id != survivor);
         let mut others: Vec<ServerId> = desired.members().filter(|id| *id != survivor).collect();

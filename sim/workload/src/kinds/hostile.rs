@@ -120,10 +120,12 @@ async fn replace_crowd<R: Runtime>(
     .to_bytes();
     let reader_percent = *pick(actor, &[0, 0, 50, 100]);
     for _ in 0..actor.rng.random_range(4..=16) {
-        let connection = connect_to(actor, limit, server, &hello).await?;
-        let Some(mut connection) = connection.filter(|_| actor.should_continue()) else {
+        let Some(mut connection) = connect_to(actor, limit, server, &hello).await? else {
             break;
         };
+        if !actor.should_continue() {
+            break;
+        }
         let mut bytes = Vec::new();
         if actor.chance(reader_percent) {
             let reads =
