@@ -62,13 +62,16 @@ fn require(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<
 /// The first violated rule.
 pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
     let requests = pair_requests(history);
-    let numbers = requests.iter().enumerate();
-    let numbers: FxHashMap<usize, usize> =
-        numbers.map(|(at, request)| (request.invoke, at)).collect();
+    let numbers: FxHashMap<usize, usize> = requests
+        .iter()
+        .enumerate()
+        .map(|(at, request)| (request.invoke, at))
+        .collect();
     let is_read =
         |request: &Invocation<'_>| !request.op.is_transaction() && request.depends_on_tree();
-    let reads = (0..requests.len()).filter(|&number| is_read(&requests[number]));
-    let mut reads: Vec<usize> = reads.collect();
+    let mut reads: Vec<usize> = (0..requests.len())
+        .filter(|&number| is_read(&requests[number]))
+        .collect();
     reads.sort_by_key(|&number| requests[number].zxid());
     let mut check = Check::new(history);
     let mut reads = reads.into_iter().peekable();
@@ -98,9 +101,11 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
             }
             Effect::DeleteContainer(path) => {
                 check.advance(step.zxid, 0)?;
-                let node = check.tree.nodes.get(&**path);
-                let is_deletable =
-                    node.is_some_and(|node| node.server_deletion.is_some() && node.children == 0);
+                let is_deletable = check
+                    .tree
+                    .nodes
+                    .get(&**path)
+                    .is_some_and(|node| node.server_deletion.is_some() && node.children == 0);
                 let why = "the servers cannot have deleted the node";
                 require(is_deletable, "form", 0, why)?;
                 check.tree.remove(path, step.zxid);
@@ -108,8 +113,7 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
         }
     }
     reads.try_for_each(|number| check.read(&requests[number], number))?;
-    let mut missing = requests.iter().zip(placed);
-    let missing = missing.find(|(request, placed)| {
+    let missing = requests.iter().zip(placed).find(|(request, placed)| {
         request.op.is_transaction() && request.depends_on_tree() && !placed
     });
     let record = missing.map(|(request, _)| request.invoke);
@@ -571,9 +575,10 @@ impl Tree {
 
     /// Returns the ephemeral nodes of a session, sorted by path.
     fn owned_by(&self, session: i64) -> impl Iterator<Item = &str> {
-        let owned = self.ephemerals.range((session, String::new())..);
-        let owned = owned.take_while(move |(owner, _)| *owner == session);
-        owned.map(|(_, path)| path.as_str())
+        self.ephemerals
+            .range((session, String::new())..)
+            .take_while(move |(owner, _)| *owner == session)
+            .map(|(_, path)| path.as_str())
     }
 
     /// Ends a session: deletes its ephemeral nodes.
@@ -662,8 +667,10 @@ impl Tree {
 
     /// Applies an indeterminate request atomically.
     fn attempt(&mut self, op: &Op, session: i64, zxid: i64) -> Result<(), ErrorCode> {
-        let mut parts = op.parts().iter();
-        let done = parts.try_for_each(|op| self.execute(op, (session, zxid)).map(drop));
+        let done = op
+            .parts()
+            .iter()
+            .try_for_each(|op| self.execute(op, (session, zxid)).map(drop));
         if done.is_err() {
             self.undo_write();
         }
@@ -739,9 +746,11 @@ impl Tree {
 
     fn count_descendants(&self, path: &str) -> usize {
         let prefix = format!("{}/", path.trim_end_matches('/'));
-        let lists = self.names.iter();
-        let lists = lists.filter(|(parent, _)| *parent == path || parent.starts_with(&prefix));
-        lists.map(|(_, names)| names.len()).sum()
+        self.names
+            .iter()
+            .filter(|(parent, _)| *parent == path || parent.starts_with(&prefix))
+            .map(|(_, names)| names.len())
+            .sum()
     }
 
     fn has_ephemerals(&self, session: i64, prefix: &str, seen: &[Path]) -> bool {

@@ -42,11 +42,10 @@ impl Evaluations {
 
     /// Returns the exemptions that applied to a property, each with its count.
     pub fn exempt(&self, property: Property) -> impl Iterator<Item = (Exemption, u64)> {
-        let own = self
-            .exempt
+        self.exempt
             .iter()
-            .filter(move |((of, _), _)| *of == property);
-        own.map(|((_, exemption), count)| (*exemption, *count))
+            .filter(move |((of, _), _)| *of == property)
+            .map(|((_, exemption), count)| (*exemption, *count))
     }
 
     pub(crate) fn count(&mut self, property: Property) {

@@ -78,10 +78,12 @@ struct PartialChecker<'c, 'h> {
 /// # Errors
 /// The first violation.
 pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let placed = (0..).zip(&prepared.requests).filter(|(_, request)| {
-        request.zxid > 0 && matches!(request.role, Role::Transaction | Role::Read)
-    });
-    let mut placed: Vec<(RequestIndex, &Request<'_>)> = placed.collect();
+    let mut placed: Vec<(RequestIndex, &Request<'_>)> = (0..)
+        .zip(&prepared.requests)
+        .filter(|(_, request)| {
+            request.zxid > 0 && matches!(request.role, Role::Transaction | Role::Read)
+        })
+        .collect();
     placed.sort_by_key(|(_, request)| (request.zxid, request.role == Role::Read));
     let mut checker = PartialChecker {
         prepared,
@@ -125,8 +127,12 @@ fn parts<'h>(request: &Request<'h>) -> Vec<Part<'h>> {
 
 /// Returns the path that an operation affected, including the number of a sequential node.
 fn subject<'h>((op, result): Part<'h>) -> Option<&'h str> {
-    let created = result.as_ref().ok().and_then(Reply::created_path);
-    created.or(op.path()).map(|path| &**path)
+    result
+        .as_ref()
+        .ok()
+        .and_then(Reply::created_path)
+        .or(op.path())
+        .map(|path| &**path)
 }
 
 /// The mzxid in the response to a write.
@@ -191,8 +197,11 @@ impl<'h> PartialChecker<'_, 'h> {
                 reason,
             });
         }
-        let session = self.prepared.sessions.get(request.session as usize);
-        let session = session.map_or(0, |session| session.id);
+        let session = self
+            .prepared
+            .sessions
+            .get(request.session as usize)
+            .map_or(0, |session| session.id);
         let close_op = matches!(request.op, Op::Close);
         if !close_op && let Some(&(close, by)) = self.closed.get(&session) {
             let reason =

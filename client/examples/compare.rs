@@ -144,8 +144,10 @@ impl Requests {
             return self.one_of(&special).into();
         }
         let depth = self.one_of(&[1, 1, 2, 2, 2, 3]);
-        let names = (0..depth).map(|_| format!("/{}", self.one_of(&["a", "b", "c"])));
-        names.collect::<String>().into()
+        (0..depth)
+            .map(|_| format!("/{}", self.one_of(&["a", "b", "c"])))
+            .collect::<String>()
+            .into()
     }
 
     fn data(&mut self) -> Option<Bytes> {

@@ -87,11 +87,14 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         shared: Arc<Shared>,
     ) -> Driver<R, T> {
         let session = ClientSession::new(config.without_addresses());
-        let servers = config.servers.into_iter();
         Driver {
             timer: rt.timer(),
             rt,
-            servers: servers.map(|server| Box::new(server) as _).collect(),
+            servers: config
+                .servers
+                .into_iter()
+                .map(|server| Box::new(server) as _)
+                .collect(),
             session,
             tap,
             commands,

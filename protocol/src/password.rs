@@ -40,8 +40,11 @@ impl Password {
     /// Converts the password that a client sent. A wrong length maps to a password that no session
     /// has.
     pub fn given(bytes: Option<&[u8]>) -> Password {
-        let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
-        Password(bytes.map_or(0, u128::from_be_bytes))
+        Password(
+            bytes
+                .and_then(|bytes| bytes.try_into().ok())
+                .map_or(0, u128::from_be_bytes),
+        )
     }
 
     /// Reads a password from the end of a record. Returns `None` for older records, which lack it.

@@ -23,8 +23,9 @@ fn events(criterion: &mut Criterion) {
     let system = Gamekeeper::default();
     let file = ScenarioFile::parse(FILE).expect("the constant is valid TOML");
     for seed in SEEDS {
-        let scenario = file.complete(&system, seed, INTENSITY_NORMAL);
-        let scenario = scenario.expect("the constant is a valid scenario");
+        let scenario = file
+            .complete(&system, seed, INTENSITY_NORMAL)
+            .expect("the constant is a valid scenario");
         let run = || system.run(&scenario, Keep::Outcome);
         group.throughput(Throughput::Elements(run().outcome.events));
         group.bench_function(format!("seed-{seed}"), |bencher| bencher.iter(run));

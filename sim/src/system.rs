@@ -272,16 +272,19 @@ impl System for Gamekeeper {
 
     fn violation_ns(&self, outcome: &Outcome) -> Option<u64> {
         // The checker finds a violation in the history only after the run. Other checks end the run.
-        let records = outcome.citations().filter(|it| {
-            matches!(
-                it.source,
-                Source::Client {
-                    record: Some(_),
-                    ..
-                }
-            )
-        });
-        let last_ns = records.map(|it| it.time).max();
+        let last_ns = outcome
+            .citations()
+            .filter(|it| {
+                matches!(
+                    it.source,
+                    Source::Client {
+                        record: Some(_),
+                        ..
+                    }
+                )
+            })
+            .map(|it| it.time)
+            .max();
         matches!(outcome.verdict, Verdict::Invalid { .. })
             .then(|| last_ns.unwrap_or(outcome.virtual_ns))
     }

@@ -210,11 +210,14 @@ fn names(names: &[crate::history::Path]) -> String {
 /// Describes an ACL, with permissions as letters.
 pub fn acl(acl: &[Acl]) -> String {
     let entry = |entry: &Acl| {
-        let perms = (0..5).filter(|bit| entry.perms >> bit & 1 == 1);
-        let perms: String = perms.map(|bit| ["r", "w", "c", "d", "a"][bit]).collect();
+        let perms: String = (0..5)
+            .filter(|bit| entry.perms >> bit & 1 == 1)
+            .map(|bit| ["r", "w", "c", "d", "a"][bit])
+            .collect();
         let id = &entry.identity;
-        let name = Some(&id.id).filter(|id| !id.is_empty());
-        let name = name.map_or(String::new(), |id| path(id));
+        let name = Some(&id.id)
+            .filter(|id| !id.is_empty())
+            .map_or(String::new(), |id| path(id));
         format!("{}:{name}:{perms}", path(&id.scheme))
     };
     format!("ACL {}", list(acl, ", ", entry))
@@ -273,8 +276,9 @@ fn session(event: &SessionEvent) -> String {
             persistent,
         } => {
             let lists = [("data", data), ("exist", exist), ("child", child)];
-            let lists = lists.into_iter().filter(|(_, paths)| !paths.is_empty());
             let mut lists: Vec<String> = lists
+                .into_iter()
+                .filter(|(_, paths)| !paths.is_empty())
                 .map(|(kind, paths)| format!("{kind} {}", list(paths, ", ", |at| path(at))))
                 .collect();
             if !persistent.is_empty() {

@@ -157,13 +157,18 @@ impl Unit {
         history: &History,
         units: impl Iterator<Item = &'u Unit>,
     ) -> (History, Vec<usize>) {
-        let records = units.flat_map(Unit::records);
-        let mut origin: Vec<usize> = records.map(|record| record as usize).collect();
+        let mut origin: Vec<usize> = units
+            .flat_map(Unit::records)
+            .map(|record| record as usize)
+            .collect();
         origin.sort_unstable();
         let mut extract = History::new(history.header.clone());
         extract.header.txns = None;
-        let records = origin.iter().map(|&record| &history.records[record]);
-        extract.records = records.cloned().collect();
+        extract.records = origin
+            .iter()
+            .map(|&record| &history.records[record])
+            .cloned()
+            .collect();
         (extract, origin)
     }
 

@@ -44,8 +44,9 @@ pub fn expected(
     if !is_read || *zxid <= 0 || history.records.len() > RECORDS_MAX {
         return String::new();
     }
-    let correct = tree_at(history, options, units, *zxid).and_then(|nodes| reply_of(op, &nodes));
-    let correct = correct.map_or(String::new(), |correct| describe::outcome(&correct));
+    let correct = tree_at(history, options, units, *zxid)
+        .and_then(|nodes| reply_of(op, &nodes))
+        .map_or(String::new(), |correct| describe::outcome(&correct));
     if correct == describe::outcome(result) {
         String::new()
     } else {

@@ -86,8 +86,10 @@ pub fn explain(
 ) -> Explanation {
     let units = Unit::all(history);
     let named = |record: u32| {
-        let mut records = violation.records.iter();
-        records.any(|(index, _)| *index == record as usize)
+        violation
+            .records
+            .iter()
+            .any(|(index, _)| *index == record as usize)
     };
     let numbers = 0..units.len();
     let evidence: Vec<usize> = numbers
@@ -95,14 +97,17 @@ pub fn explain(
         .collect();
     let reduction = reduce(history, options, violation, budget);
     let before = describe::plain(&violation.state_before);
-    let before = before.split("; ").filter(|state| !state.is_empty());
     Explanation {
         writes: writes_before(history, &units, &evidence),
         property: violation.property.code(),
         name: violation.property.name(),
         definition: violation.property.definition(),
         reason: describe::plain(&violation.reason),
-        before: before.map(str::to_string).collect(),
+        before: before
+            .split("; ")
+            .filter(|state| !state.is_empty())
+            .map(str::to_string)
+            .collect(),
         evidence: evidence
             .iter()
             .map(|&at| Evidence {
@@ -120,8 +125,11 @@ fn writes_before(history: &History, units: &[Unit], evidence: &[usize]) -> Vec<E
     let Some(&wrong) = evidence.iter().max_by_key(|&&at| end(at)) else {
         return Vec::new();
     };
-    let zxids = evidence.iter().filter_map(|&at| units[at].zxid);
-    let zxid = zxids.max().unwrap_or(i64::MAX);
+    let zxid = evidence
+        .iter()
+        .filter_map(|&at| units[at].zxid)
+        .max()
+        .unwrap_or(i64::MAX);
     let is_write = |at: &usize| {
         let body = &history.records[units[*at].first as usize].body;
         matches!(body, Body::Invoke { op, .. } if op.is_transaction())

@@ -65,14 +65,15 @@ pub fn reduce(
         },
     };
     let is_required = |number: &u32| {
-        let mut records = unit(*number).records();
-        records.any(|record| original.records.contains(&(record as usize)))
+        unit(*number)
+            .records()
+            .any(|record| original.records.contains(&(record as usize)))
     };
     let required: Vec<u32> = whole.kept.iter().copied().filter(is_required).collect();
-    let mut efforts = EFFORTS
+    let options = EFFORTS
         .iter()
-        .map(|&(tries, steps)| options.limited_to(tries, steps, steps * 1_000));
-    let options = efforts.find(|options| original.fails(&whole, options).0)?;
+        .map(|&(tries, steps)| options.limited_to(tries, steps, steps * 1_000))
+        .find(|options| original.fails(&whole, options).0)?;
     let fails = |part: &Part<Context>, _| original.fails(part, &options);
     let mut reducer = Reducer::new(whole, required, budget, fails)?;
     let last = original.records.last().copied().unwrap_or_default();
@@ -95,12 +96,18 @@ pub fn reduce(
         }
     }
     if let Start::Nodes { nodes, .. } = &reducer.part.rest.start {
-        let paths = nodes.iter().rev().map(|node| vec![node.path.clone()]);
-        reducer.remove_groups(paths.collect(), |part, gone| {
-            if let Start::Nodes { nodes, .. } = &mut part.rest.start {
-                nodes.retain(|node| !gone.iter().any(|gone| is_at_or_below(&node.path, gone)));
-            }
-        });
+        reducer.remove_groups(
+            nodes
+                .iter()
+                .rev()
+                .map(|node| vec![node.path.clone()])
+                .collect(),
+            |part, gone| {
+                if let Start::Nodes { nodes, .. } = &mut part.rest.start {
+                    nodes.retain(|node| !gone.iter().any(|gone| is_at_or_below(&node.path, gone)));
+                }
+            },
+        );
     }
     let (history, origin) = original.build(&reducer.part);
     Some(Reduction {
@@ -158,11 +165,14 @@ impl Original<'_> {
     /// Returns the servers' log without the transactions of requests that `left` no longer
     /// contains, and without those that precede its start state.
     fn log_of(&self, left: &History) -> Vec<Txn> {
-        let requests = left.records.iter().filter_map(|record| match record.body {
-            Body::Invoke { session, xid, .. } => Some((session, xid)),
-            _ => None,
-        });
-        let requests: FxHashSet<(i64, i32)> = requests.collect();
+        let requests: FxHashSet<(i64, i32)> = left
+            .records
+            .iter()
+            .filter_map(|record| match record.body {
+                Body::Invoke { session, xid, .. } => Some((session, xid)),
+                _ => None,
+            })
+            .collect();
         let is_kept = |txn: &&Txn| {
             let of_client = matches!(txn.kind, TxnKind::Write | TxnKind::Rejected);
             txn.zxid > left.header.start.zxid()

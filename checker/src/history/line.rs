@@ -180,19 +180,23 @@ impl Line<'_> {
     fn session(&self) -> Result<i64, Fault> {
         let text = need(self.session.as_deref(), "session")?;
         let digits = text.strip_prefix("0x");
-        let session = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        session.map(|session| session as i64).ok_or_else(|| {
-            let reason = format!("expected a string like \"0x1f\", not {text:?}");
-            ("session", reason)
-        })
+        digits
+            .and_then(|digits| u64::from_str_radix(digits, 16).ok())
+            .map(|session| session as i64)
+            .ok_or_else(|| {
+                let reason = format!("expected a string like \"0x1f\", not {text:?}");
+                ("session", reason)
+            })
     }
 
     fn op(&mut self) -> Result<Op, Fault> {
         let f = need(self.f.take(), "f")?;
         match &*f {
             "multi" => {
-                let ops = need(self.ops.take(), "ops")?.into_iter().map(Line::part);
-                let ops = ops.collect::<Result<_, _>>()?;
+                let ops = need(self.ops.take(), "ops")?
+                    .into_iter()
+                    .map(Line::part)
+                    .collect::<Result<_, _>>()?;
                 return Ok(Op::Multi { ops });
             }
             "close" => return Ok(Op::Close),
@@ -308,8 +312,12 @@ impl Line<'_> {
                     Some(_) => named(part.error.as_ref(), "error", error_of).map(Err),
                     None => part.reply().map(Ok),
                 };
-                let results = need(self.results.take(), "results")?.into_iter();
-                Reply::Multi(results.map(result_of).collect::<Result<_, _>>()?)
+                Reply::Multi(
+                    need(self.results.take(), "results")?
+                        .into_iter()
+                        .map(result_of)
+                        .collect::<Result<_, _>>()?,
+                )
             }
             other => return Err(unknown("reply", other)),
         })

@@ -264,8 +264,10 @@ impl WatchMode {
 
     /// Returns the paths that are watched in this mode.
     pub fn among(self, persistent: &[(Path, WatchMode)]) -> impl Iterator<Item = &Path> {
-        let own = persistent.iter().filter(move |(_, mode)| *mode == self);
-        own.map(|(path, _)| path)
+        persistent
+            .iter()
+            .filter(move |(_, mode)| *mode == self)
+            .map(|(path, _)| path)
     }
 
     /// Combines the paths of persistent and recursive watches into one list, with the recursive

@@ -138,8 +138,9 @@ impl<B: BufRead> Reader<B> {
         loop {
             self.buffer.clear();
             self.line += 1;
-            let mut input = (&mut self.input).take(LINE_BYTES_MAX as u64 + 1);
-            let bytes = input.read_until(b'\n', &mut self.buffer)?;
+            let bytes = (&mut self.input)
+                .take(LINE_BYTES_MAX as u64 + 1)
+                .read_until(b'\n', &mut self.buffer)?;
             if bytes > LINE_BYTES_MAX {
                 return Err(self.reject(&format!("longer than {LINE_BYTES_MAX} bytes")));
             }
@@ -162,8 +163,8 @@ impl<B: BufRead> Reader<B> {
     fn parse<'l, T: Deserialize<'l>>(&self, text: &'l str) -> Result<T, ReadError> {
         serde_json::from_str(text).map_err(|error| {
             // Strip serde's "at line 1 column n", which would be mistaken for the line in the file.
-            let reason = error.to_string();
-            let reason = reason.split(" at line ").next().unwrap_or_default();
+            let message = error.to_string();
+            let reason = message.split(" at line ").next().unwrap_or_default();
             let reason = if error.is_syntax() {
                 format!("not JSON: {reason}")
             } else {

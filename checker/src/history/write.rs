@@ -179,7 +179,8 @@ pub fn persistent<S: Serializer>(
     persistent: &[(Path, WatchMode)],
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    let modes = [WatchMode::Persistent, WatchMode::Recursive].into_iter();
-    let lists = modes.map(|mode| (mode.name(), mode.among(persistent).collect::<Vec<_>>()));
+    let lists = [WatchMode::Persistent, WatchMode::Recursive]
+        .into_iter()
+        .map(|mode| (mode.name(), mode.among(persistent).collect::<Vec<_>>()));
     serializer.collect_map(lists.filter(|(_, paths)| !paths.is_empty()))
 }

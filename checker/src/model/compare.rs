@@ -119,8 +119,9 @@ impl Tree<'_> {
             ("pzxid", node.pzxid, seen.pzxid),
             ("dataLength", length.into(), seen.data_length.into()),
         ];
-        let mut fields = fields.into_iter();
-        let (field, expected, got) = fields.find(|(_, expected, got)| expected != got)?;
+        let (field, expected, got) = fields
+            .into_iter()
+            .find(|(_, expected, got)| expected != got)?;
         Some(Diff::Stat {
             path: id,
             field,
@@ -158,9 +159,10 @@ impl Tree<'_> {
 
     /// Returns all nodes, sorted by path, as the start state of a history that begins here.
     pub fn start_nodes(&self) -> Vec<StartNode> {
-        let existing = (0..self.nodes.len() as PathId)
-            .filter(|&id| self.node(id).exists && self.paths.name(id) != CONFIG);
-        let mut nodes: Vec<StartNode> = existing.map(|id| self.start_node(id)).collect();
+        let mut nodes: Vec<StartNode> = (0..self.nodes.len() as PathId)
+            .filter(|&id| self.node(id).exists && self.paths.name(id) != CONFIG)
+            .map(|id| self.start_node(id))
+            .collect();
         nodes.sort_by(|left, right| left.path.cmp(&right.path));
         nodes
     }

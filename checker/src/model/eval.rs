@@ -471,9 +471,12 @@ impl Tree<'_> {
 
     fn same_descendants(&mut self, path: PathId, got: i64) -> Result<(), Diff> {
         self.comparison.note(Property::StatArithmetic);
-        let parents = self.paths.parents_in_subtree(path);
-        let below = parents.flat_map(|parent| self.paths.children(parent));
-        let expected = below.filter(|&&id| self.node(id).exists).count() as i64;
+        let expected = self
+            .paths
+            .parents_in_subtree(path)
+            .flat_map(|parent| self.paths.children(parent))
+            .filter(|&&id| self.node(id).exists)
+            .count() as i64;
         if expected == got {
             Ok(())
         } else {

@@ -92,8 +92,11 @@ impl<'h> Paths<'h> {
         let mut pending = vec![id];
         std::iter::from_fn(move || {
             let parent = pending.pop()?;
-            let children = self.children(parent).iter();
-            pending.extend(children.filter(|&&child| !self.children(child).is_empty()));
+            pending.extend(
+                self.children(parent)
+                    .iter()
+                    .filter(|&&child| !self.children(child).is_empty()),
+            );
             Some(parent)
         })
     }

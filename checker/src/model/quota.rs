@@ -35,8 +35,9 @@ fn split(path: &str) -> Option<(&str, &str)> {
 
 /// A path and its ancestors, starting with the path.
 fn upwards(path: &str) -> impl Iterator<Item = &str> {
-    let ends = std::iter::once(path.len()).chain(path.rmatch_indices('/').map(|(at, _)| at));
-    ends.map(|end| if end == 0 { "/" } else { &path[..end] })
+    std::iter::once(path.len())
+        .chain(path.rmatch_indices('/').map(|(at, _)| at))
+        .map(|end| if end == 0 { "/" } else { &path[..end] })
 }
 
 /// The path of the `zookeeper_limits` node that has the same parent as `path`.
@@ -74,10 +75,12 @@ impl Tree<'_> {
             return Ok(());
         };
         let may_administer = || {
-            let node = upwards(limited).next().and_then(|path| self.find(path));
-            node.is_some_and(|node| {
-                self.acls.access(node.acl, ADMIN, caller.identities) == Access::Yes
-            })
+            upwards(limited)
+                .next()
+                .and_then(|path| self.find(path))
+                .is_some_and(|node| {
+                    self.acls.access(node.acl, ADMIN, caller.identities) == Access::Yes
+                })
         };
         let may_use =
             |acl| self.everyone_administers(acl) || path == QUOTA || self.owns_root(caller);
@@ -113,8 +116,9 @@ impl Tree<'_> {
         let Some((limited, _)) = split(path).filter(|(_, content)| !content.is_empty()) else {
             return true;
         };
-        let mut nodes = upwards(limited).enumerate();
-        let nearest = nodes.find_map(|(level, path)| Some((level, self.find(path)?)));
+        let nearest = upwards(limited)
+            .enumerate()
+            .find_map(|(level, path)| Some((level, self.find(path)?)));
         nearest.is_some_and(|(level, node)| {
             let wanted = if level == 0 { WRITE } else { CREATE };
             self.acls.access(node.acl, wanted, caller.identities) == Access::Yes

@@ -277,8 +277,10 @@ impl<'h> Tree<'h> {
 
     /// The paths with recorded events at or below a path.
     pub fn watched_below(&self, id: PathId) -> impl Iterator<Item = PathId> + '_ {
-        let paths = self.events.keys().copied();
-        paths.filter(move |&path| self.paths.upwards(path).any(|above| above == id))
+        self.events
+            .keys()
+            .copied()
+            .filter(move |&path| self.paths.upwards(path).any(|above| above == id))
     }
 
     /// The recorded events of a path.

@@ -388,13 +388,16 @@ impl Tree<'_> {
     /// ended so recently that Apache ZooKeeper's leader may still count the deleted child.
     fn counts_deleted_child(&mut self, id: PathId) -> bool {
         let is_late = |end: i64| end != i64::MAX && end > self.applied;
-        let mut ends = self.ended.iter().zip(&self.ephemerals);
-        let end = ends.find(|(end, ephemerals)| {
-            is_late(**end)
-                && ephemerals
-                    .iter()
-                    .any(|&child| self.paths.parent(child) == id)
-        });
+        let end = self
+            .ended
+            .iter()
+            .zip(&self.ephemerals)
+            .find(|(end, ephemerals)| {
+                is_late(**end)
+                    && ephemerals
+                        .iter()
+                        .any(|&child| self.paths.parent(child) == id)
+            });
         let missed = end.map(|(end, _)| *end);
         if let Some(missed) = missed {
             self.record_bug(id, missed, BugKind::StaleChildCount);

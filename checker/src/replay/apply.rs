@@ -90,11 +90,14 @@ impl<'c, 'h> Replay<'c, 'h> {
             prepared.index_of_session(id)
         });
         let is_write = |candidate: &Candidate| candidate.request.is_some();
-        let mut ops = prepared.requests.iter().map(|request| request.op);
         let uncertain = !unattributed.is_empty()
             || candidates.list.iter().any(is_write)
             || !candidates.batches.is_empty()
-            || ops.any(creates_ephemeral)
+            || prepared
+                .requests
+                .iter()
+                .map(|request| request.op)
+                .any(creates_ephemeral)
             || prepared.has_removable_nodes();
         if uncertain {
             tree.keep_undo();
@@ -375,8 +378,10 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     /// Returns the value of [`Tree::applied`] for a request.
     fn applied_before(&self, request: RequestIndex) -> i64 {
-        let applied = self.applied.get(request as usize);
-        applied.copied().unwrap_or(i64::MAX)
+        self.applied
+            .get(request as usize)
+            .copied()
+            .unwrap_or(i64::MAX)
     }
 
     fn check_unattributed(&self, zxid: i64, unattributed: usize) -> Result<(), Mismatch> {
@@ -385,8 +390,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         }
         for (index, observation) in self.unattributed[unattributed].1.iter().enumerate() {
             let node = self.tree.node(observation.path);
-            let mut fired = self.tree.fired().iter();
-            let right = fired.any(|(event, path)| {
+            let right = self.tree.fired().iter().any(|(event, path)| {
                 *path == observation.path && observation.events.contains(event)
             });
             if !right

@@ -174,8 +174,11 @@ pub fn collect<'h>(
         }
     }
     if prepared.history.txns.is_empty() {
-        let removable = removable(prepared).into_iter();
-        removals.extend(removable.map(|(name, since)| (name, known_before(since), i64::MAX)));
+        removals.extend(
+            removable(prepared)
+                .into_iter()
+                .map(|(name, since)| (name, known_before(since), i64::MAX)),
+        );
     }
     for (name, low, high) in removals {
         let number = candidates.list.len() as CandidateIndex;
@@ -199,15 +202,23 @@ pub fn collect<'h>(
 /// time at which the servers may have deleted it. Sequential nodes from indeterminate creates are
 /// omitted, because their names are unknown.
 fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
-    let given = prepared.history.header.start.nodes().iter();
-    let given = given.filter(|node| node.server_deletion.is_some());
-    let mut found: Vec<_> = given.map(|node| (&node.path, 0)).collect();
+    let mut found: Vec<_> = prepared
+        .history
+        .header
+        .start
+        .nodes()
+        .iter()
+        .filter(|node| node.server_deletion.is_some())
+        .map(|node| (&node.path, 0))
+        .collect();
     for request in &prepared.requests {
         let requested = request.op.parts().iter().map(|op| (op, None));
-        let done = each_part(request).into_iter();
         let parts: Vec<(&Op, Option<&Path>)> = match request.role {
             Role::Indeterminate => requested.collect(),
-            _ => done.map(|(op, reply)| (op, reply.created_path())).collect(),
+            _ => each_part(request)
+                .into_iter()
+                .map(|(op, reply)| (op, reply.created_path()))
+                .collect(),
         };
         for (op, created) in parts {
             if let Op::Create {
@@ -245,8 +256,10 @@ fn ttl_ns(prepared: &PreparedHistory<'_>, ttl_ms: u64) -> u64 {
 fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
     let mut ttl_ms = 0;
     let mut changed = 0;
-    let writes = prepared.with_role(Role::Transaction);
-    let mut writes: Vec<_> = writes.filter(|request| request.zxid < zxid).collect();
+    let mut writes: Vec<_> = prepared
+        .with_role(Role::Transaction)
+        .filter(|request| request.zxid < zxid)
+        .collect();
     // The last create determines the TTL, and it need not be the one that was sent last.
     writes.sort_by_key(|request| request.zxid);
     for request in writes {
@@ -263,8 +276,10 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
         }
     }
     // An indeterminate create may have recreated the node with a shorter TTL.
-    let unacked = prepared.with_role(Role::Indeterminate);
-    for op in unacked.flat_map(|request| request.op.parts()) {
+    for op in prepared
+        .with_role(Role::Indeterminate)
+        .flat_map(|request| request.op.parts())
+    {
         if let Op::Create {
             path: requested,
             sequential,

@@ -23,16 +23,17 @@ impl Replay<'_, '_> {
             Change::Created(path) if path != NO_PATH => {
                 let name = self.tree.paths.name(path);
                 let any_child = Change::ChildCreated(self.tree.paths.parent(path));
-                let creates = self
-                    .candidates
-                    .providing
-                    .get(&any_child)
-                    .into_iter()
-                    .flatten();
-                found.extend(creates.filter(|&&number| {
-                    self.candidate_op(number)
-                        .is_some_and(|op| may_create_name(op, name))
-                }));
+                found.extend(
+                    self.candidates
+                        .providing
+                        .get(&any_child)
+                        .into_iter()
+                        .flatten()
+                        .filter(|&&number| {
+                            self.candidate_op(number)
+                                .is_some_and(|op| may_create_name(op, name))
+                        }),
+                );
             }
             Change::Deleted(path) => self.ends(found, reach, |ever| ever == path),
             Change::ChildDeleted(parent) => {
@@ -63,8 +64,9 @@ impl Replay<'_, '_> {
     /// True if an indeterminate write or a session end could have caused `event` on a path.
     pub fn could_have_fired(&self, event: EventType, path: PathId) -> bool {
         let mut found = Vec::new();
-        let causes = causes(event, path).into_iter();
-        causes.for_each(|change| self.providers(change, Reach::Ever, &mut found));
+        for change in causes(event, path) {
+            self.providers(change, Reach::Ever, &mut found);
+        }
         !found.is_empty()
     }
 

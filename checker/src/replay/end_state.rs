@@ -33,8 +33,10 @@ pub fn end_state_of(
     let mut replay = Replay::new(&mut prepared, &times, options);
     let steps_max = options.steps_max(replay.items.len());
     search::find_order(&mut replay, steps_max, steps)?;
-    let candidates = replay.candidates.list.iter();
-    let placed = candidates
+    let placed = replay
+        .candidates
+        .list
+        .iter()
         .filter(|candidate| candidate.assigned.is_some())
         .filter_map(|candidate| candidate.request)
         .map(|request| replay.prepared.request(request).invoke)

@@ -16,8 +16,11 @@ pub fn check(
     prepared: &PreparedHistory<'_>,
     evaluations: &mut Evaluations,
 ) -> Result<(), Box<Violation>> {
-    let sessions = prepared.sessions.iter();
-    for session in sessions.chain(&prepared.rejected_as_expired) {
+    for session in prepared
+        .sessions
+        .iter()
+        .chain(&prepared.rejected_as_expired)
+    {
         let Some((reported, record)) = session.expired else {
             continue;
         };
@@ -45,8 +48,11 @@ pub fn check(
 
 /// Checks that a session is never served again after an Expired event.
 fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let mut sessions = prepared.sessions.iter();
-    if sessions.all(|session| session.expired.is_none()) {
+    if prepared
+        .sessions
+        .iter()
+        .all(|session| session.expired.is_none())
+    {
         return Ok(());
     }
     for (index, record) in prepared.history.records.iter().enumerate() {

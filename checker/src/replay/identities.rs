@@ -52,17 +52,19 @@ fn find_difference(
     // reveal the identities that the server adds itself: `ip`, `super` and `x509`.
     let is_address = |identity: &Identity| &*identity.scheme == "ip" && !identity.id.is_empty();
     let knows_all_schemes = certain.iter().any(is_address);
-    let all = listed.iter().chain(certain);
-    let mut known = all.filter(|identity| knows_all_schemes || &*identity.scheme == "digest");
-    known.find_map(|identity| {
-        let count = |list: &[Identity]| list.iter().filter(|other| *other == identity).count();
-        let Identity { scheme, id } = identity;
-        if count(listed) < count(certain) {
-            Some(format!("whoAmI omits the identity {scheme}:{id}"))
-        } else if count(listed) > count(possible) {
-            Some(format!("whoAmI lists an extra identity {scheme}:{id}"))
-        } else {
-            None
-        }
-    })
+    listed
+        .iter()
+        .chain(certain)
+        .filter(|identity| knows_all_schemes || &*identity.scheme == "digest")
+        .find_map(|identity| {
+            let count = |list: &[Identity]| list.iter().filter(|other| *other == identity).count();
+            let Identity { scheme, id } = identity;
+            if count(listed) < count(certain) {
+                Some(format!("whoAmI omits the identity {scheme}:{id}"))
+            } else if count(listed) > count(possible) {
+                Some(format!("whoAmI lists an extra identity {scheme}:{id}"))
+            } else {
+                None
+            }
+        })
 }

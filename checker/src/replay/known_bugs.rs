@@ -23,8 +23,9 @@ pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
             reason,
         } = describe(replay, bug);
         let missed = replay.transaction_at(bug.missed);
-        let requests = missed.into_iter().chain([request]);
-        let records: Vec<u32> = requests
+        let records: Vec<u32> = missed
+            .into_iter()
+            .chain([request])
             .flat_map(|request| replay.prepared.request(request).records())
             .collect();
         let violation = replay.prepared.violation(property, &records, reason);

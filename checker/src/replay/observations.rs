@@ -95,11 +95,12 @@ struct Collector<'h> {
 /// The operations that a completed request has executed, with their responses.
 pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Reply)> {
     match (request.op, request.reply) {
-        (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => {
-            let parts = ops.iter().zip(results);
-            let parts = parts.map(|(op, result)| Some((op, result.as_ref().ok()?)));
-            parts.collect::<Option<_>>().unwrap_or_default()
-        }
+        (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => ops
+            .iter()
+            .zip(results)
+            .map(|(op, result)| Some((op, result.as_ref().ok()?)))
+            .collect::<Option<_>>()
+            .unwrap_or_default(),
         (op, Some(Ok(reply))) => vec![(op, reply)],
         (_, Some(Err(_)) | None) => Vec::new(),
     }

@@ -205,8 +205,13 @@ pub fn prepare(history: &History) -> Result<PreparedHistory<'_>, Verdict> {
         prepared,
         clients: FxHashMap::default(),
     };
-    let nodes = history.header.start.nodes().iter();
-    for node in nodes.filter(|node| node.stat.ephemeral_owner != 0) {
+    for node in history
+        .header
+        .start
+        .nodes()
+        .iter()
+        .filter(|node| node.stat.ephemeral_owner != 0)
+    {
         builder.session(node.stat.ephemeral_owner);
     }
     for index in 0..count as u32 {
@@ -520,11 +525,14 @@ impl<'h> Request<'h> {
         match (self.op, self.reply?) {
             (op, Err(code)) => Some((op.parts(), *code)),
             (Op::Multi { ops }, Ok(Reply::Multi(results))) => {
-                let mut parts = ops.iter().zip(results);
-                parts.find_map(|(op, result)| match result {
-                    Err(code) if *code != ErrorCode::OK => Some((std::slice::from_ref(op), *code)),
-                    Ok(_) | Err(_) => None,
-                })
+                ops.iter()
+                    .zip(results)
+                    .find_map(|(op, result)| match result {
+                        Err(code) if *code != ErrorCode::OK => {
+                            Some((std::slice::from_ref(op), *code))
+                        }
+                        Ok(_) | Err(_) => None,
+                    })
             }
             (_, Ok(_)) => None,
         }
@@ -562,10 +570,17 @@ impl<'h> PreparedHistory<'h> {
     /// True if the servers may have deleted containers or TTL nodes, for which no client receives a
     /// response.
     pub fn has_removable_nodes(&self) -> bool {
-        let mut given = self.history.header.start.nodes().iter();
-        let mut ops = self.requests.iter().flat_map(|request| request.op.parts());
-        given.any(|node| node.server_deletion.is_some())
-            || ops.any(|op| op.server_deletion().is_some())
+        self.history
+            .header
+            .start
+            .nodes()
+            .iter()
+            .any(|node| node.server_deletion.is_some())
+            || self
+                .requests
+                .iter()
+                .flat_map(|request| request.op.parts())
+                .any(|op| op.server_deletion().is_some())
     }
 
     /// True if a container or TTL node may have been created with a sequence number that no client

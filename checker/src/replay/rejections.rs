@@ -148,12 +148,14 @@ fn may_reject(
             let latest = request
                 .ret
                 .saturating_add(prepared.history.header.clock_tolerance_ns());
-            let session = prepared.sessions.get(request.session as usize);
-            session.is_none_or(|session| {
-                let is_start_recorded = session.timeout_ns > 0;
-                let again = session.reattached_at;
-                !is_start_recorded || again.is_some_and(|time| time <= latest)
-            })
+            prepared
+                .sessions
+                .get(request.session as usize)
+                .is_none_or(|session| {
+                    let is_start_recorded = session.timeout_ns > 0;
+                    let again = session.reattached_at;
+                    !is_start_recorded || again.is_some_and(|time| time <= latest)
+                })
         }
         // The transaction exceeds the size limit. Apache returns this error after any exception.
         ErrorCode::MARSHALLING_ERROR => !is_gamekeeper || op.is_transaction() && *op != Op::Close,
@@ -199,14 +201,20 @@ fn may_have_quota(prepared: &PreparedHistory<'_>, path: &str) -> bool {
         let below = path.strip_prefix(limited)?;
         Some(below.is_empty() || below.starts_with('/'))
     };
-    let given = prepared.history.header.start.nodes().iter();
-    let given = given.map(|node| &node.path);
+    let given = prepared
+        .history
+        .header
+        .start
+        .nodes()
+        .iter()
+        .map(|node| &node.path);
     let ops = prepared
         .requests
         .iter()
         .flat_map(|request| request.op.parts());
-    let mut paths = given.chain(ops.filter_map(Op::path));
-    paths.any(|node| limits(node) == Some(true))
+    given
+        .chain(ops.filter_map(Op::path))
+        .any(|node| limits(node) == Some(true))
 }
 
 /// True if a server may reject the path of an operation as invalid.

@@ -128,8 +128,7 @@ impl Reading<'_, '_> {
 
     /// Returns a candidate for a server-side node removal whose range contains `zxid`.
     fn removal(&self, zxid: i64) -> Option<CandidateIndex> {
-        let mut candidates = (0..).zip(&self.candidates.list);
-        candidates.find_map(|(number, each)| {
+        (0..).zip(&self.candidates.list).find_map(|(number, each)| {
             (each.removed.is_some() && each.fits(zxid)).then_some(number)
         })
     }
@@ -168,8 +167,11 @@ fn by_session_and_xid(
 ) -> FxHashMap<(SessionIndex, i32), Vec<CandidateIndex>> {
     let mut sent: FxHashMap<_, Vec<CandidateIndex>> = FxHashMap::default();
     for (number, candidate) in (0..).zip(&candidates.list) {
-        let request = candidate.request.map(|request| prepared.request(request));
-        if let Some(xid) = request.and_then(|request| prepared.xid_of(request.invoke)) {
+        if let Some(xid) = candidate
+            .request
+            .map(|request| prepared.request(request))
+            .and_then(|request| prepared.xid_of(request.invoke))
+        {
             sent.entry((candidate.session, xid))
                 .or_default()
                 .push(number);
@@ -270,8 +272,12 @@ fn misplaced(
         (Some(request), _) => vec![prepared.request(request).invoke],
         (None, Some(session)) => {
             let reported = session.expired.map(|(_, record)| record);
-            let proof = session.renewed.map(|_| session.renewed_record);
-            proof.into_iter().chain(reported).collect()
+            session
+                .renewed
+                .map(|_| session.renewed_record)
+                .into_iter()
+                .chain(reported)
+                .collect()
         }
         (None, None) => Vec::new(),
     };

@@ -98,8 +98,10 @@ impl Times {
             return u64::MAX;
         };
         let header = &prepared.history.header;
-        let session = prepared.sessions.get(request.session as usize);
-        let timeout = session.map_or(0, |session| session.timeout_ns);
+        let timeout = prepared
+            .sessions
+            .get(request.session as usize)
+            .map_or(0, |session| session.timeout_ns);
         let timeout = match timeout {
             0 => header.timeout_ms_max.saturating_mul(1_000_000),
             known => known,
@@ -147,8 +149,10 @@ fn check_reply_order(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
 /// Checks the response to each sync: it must contain neither a payload nor an error that depends on
 /// the tree.
 fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let mut syncs = prepared.with_role(Role::Sync);
-    let Some(sync) = syncs.find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done)))) else {
+    let Some(sync) = prepared
+        .with_role(Role::Sync)
+        .find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done))))
+    else {
         return Ok(());
     };
     let reason = "the response type does not match the request".into();

@@ -189,8 +189,11 @@ fn of_unattributed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation
 fn after_end(replay: &Replay<'_, '_>, request: Option<RequestIndex>) -> Finding {
     let request = &replay.prepared.requests[request.unwrap_or_default() as usize];
     let end = replay.tree.ended(request.session).unwrap_or_default();
-    let session = replay.prepared.sessions.get(request.session as usize);
-    let session = session.map_or(0, |session| session.id);
+    let session = replay
+        .prepared
+        .sessions
+        .get(request.session as usize)
+        .map_or(0, |session| session.id);
     let reason = format!(
         "session {session:#x} ended at {end:#x}, but one of its transactions took effect at {:#x}",
         request.zxid
@@ -445,11 +448,17 @@ fn stale(replay: &Replay<'_, '_>, request: RequestIndex, path: PathId) -> Proper
 fn extra(replay: &Replay<'_, '_>, path: PathId) -> (Property, Vec<u32>) {
     let name = replay.tree.paths.name(path);
     let mut ends = ends_of_owners(replay, path).peekable();
-    let mut requests = replay.prepared.requests.iter();
     if ends.peek().is_some() {
-        let records = ends.flat_map(|end| writer(replay, end));
-        (Property::EphemeralsEnd, records.collect())
-    } else if requests.any(|request| creates(request.op, name)) {
+        (
+            Property::EphemeralsEnd,
+            ends.flat_map(|end| writer(replay, end)).collect(),
+        )
+    } else if replay
+        .prepared
+        .requests
+        .iter()
+        .any(|request| creates(request.op, name))
+    {
         (Property::Durability, Vec::new())
     } else {
         (Property::NoFutureReads, Vec::new())
@@ -460,9 +469,9 @@ fn extra(replay: &Replay<'_, '_>, path: PathId) -> (Property, Vec<u32>) {
 fn ends_of_owners(replay: &Replay<'_, '_>, path: PathId) -> impl Iterator<Item = i64> {
     let tree = &replay.tree;
     let sessions = 0..replay.prepared.sessions.len() as u32;
-    let owners =
-        sessions.filter(move |&session| tree.ephemerals_ever(session).any(|at| at == path));
-    owners.filter_map(move |session| tree.ended(session))
+    sessions
+        .filter(move |&session| tree.ephemerals_ever(session).any(|at| at == path))
+        .filter_map(move |session| tree.ended(session))
 }
 
 fn creates(op: &Op, name: &str) -> bool {
@@ -479,11 +488,20 @@ fn creates(op: &Op, name: &str) -> bool {
 /// there.
 fn ever_written(replay: &Replay<'_, '_>, path: PathId, data: Option<&Value>) -> bool {
     let name = replay.tree.paths.name(path);
-    let mut requests = replay.prepared.requests.iter();
-    let mut given = replay.prepared.history.header.start.nodes().iter();
     replay.tree.node(path).data.as_ref() == data
-        || requests.any(|request| writes(request.op, name, data))
-        || given.any(|node| *node.path == *name && node.data.as_ref() == data)
+        || replay
+            .prepared
+            .requests
+            .iter()
+            .any(|request| writes(request.op, name, data))
+        || replay
+            .prepared
+            .history
+            .header
+            .start
+            .nodes()
+            .iter()
+            .any(|node| *node.path == *name && node.data.as_ref() == data)
 }
 
 fn writes(op: &Op, name: &str, data: Option<&Value>) -> bool {

@@ -74,8 +74,8 @@ impl Order {
         let both = own
             .iter()
             .zip(others)
-            .take_while(|(own, other)| own == other);
-        let both = both.count();
+            .take_while(|(own, other)| own == other)
+            .count();
         (&own[both..], &others[both..])
     }
 
@@ -87,8 +87,9 @@ impl Order {
         let Some(next) = others.first() else {
             return false;
         };
-        let ends = own.first().zip(own.last());
-        ends.is_none_or(|(tail, last)| epoch(tail) == epoch(last) && epoch(next) > epoch(last))
+        own.first()
+            .zip(own.last())
+            .is_none_or(|(tail, last)| epoch(tail) == epoch(last) && epoch(next) > epoch(last))
     }
 }
 
@@ -108,15 +109,18 @@ pub fn orders(servers: &[Server]) -> Vec<Order> {
     }
     counted.sort_by_key(|(times, _)| *times);
     let is_behind = |(_, order): &(usize, Order)| {
-        let mut others = counted.iter().map(|(_, other)| other);
-        others.any(|other| order.is_behind(other))
+        counted
+            .iter()
+            .map(|(_, other)| other)
+            .any(|other| order.is_behind(other))
     };
     let behind: Vec<bool> = counted.iter().map(is_behind).collect();
-    let latest = counted
+    counted
         .into_iter()
         .zip(behind)
-        .filter(|(_, behind)| !behind);
-    latest.map(|((_, order), _)| order).collect()
+        .filter(|(_, behind)| !behind)
+        .map(|((_, order), _)| order)
+        .collect()
 }
 
 /// Returns the order that ends at the last zxid in a server's log or snapshots, or None if the
@@ -125,8 +129,10 @@ fn order_of(server: &Server, servers: &[Server]) -> Option<Order> {
     let mut at = *server.known.last()?;
     let mut txns = Vec::new();
     while at > 0 {
-        let mut having = std::iter::once(server).chain(servers);
-        let Some(holder) = having.find(|each| each.txns.contains_key(&at)) else {
+        let Some(holder) = std::iter::once(server)
+            .chain(servers)
+            .find(|each| each.txns.contains_key(&at))
+        else {
             break;
         };
         txns.push(holder.txns[&at].clone());
@@ -144,8 +150,11 @@ pub fn first_divergence(orders: &[Order]) -> Option<i64> {
     let (first, others) = orders.split_first()?;
     let part = |other: &Order| {
         let (own, others) = first.after_common(other);
-        let next = own.first().into_iter().chain(others.first());
-        next.map(|txn| txn.zxid).min()
+        own.first()
+            .into_iter()
+            .chain(others.first())
+            .map(|txn| txn.zxid)
+            .min()
     };
     others.iter().filter_map(part).min()
 }
@@ -153,16 +162,19 @@ pub fn first_divergence(orders: &[Order]) -> Option<i64> {
 /// Returns false if the orders contain none of the history's sessions, which means that the logs
 /// are from another ensemble or begin too late.
 pub fn covers_sessions(orders: &[Order], history: &History) -> bool {
-    let sessions = history
+    let sessions: FxHashSet<i64> = history
         .records
         .iter()
         .filter_map(|record| match record.body {
             Body::Invoke { session, .. } => Some(session),
             _ => None,
-        });
-    let sessions: FxHashSet<i64> = sessions.collect();
-    let mut txns = orders.iter().flat_map(|order| &order.txns);
-    sessions.is_empty() || txns.any(|txn| sessions.contains(&txn.session))
+        })
+        .collect();
+    sessions.is_empty()
+        || orders
+            .iter()
+            .flat_map(|order| &order.txns)
+            .any(|txn| sessions.contains(&txn.session))
 }
 
 /// Adds one of these orders to a history as its log: the first order with which the history is
@@ -180,8 +192,12 @@ pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
         ..options.clone()
     };
     for (left, order) in (0..orders.len()).rev().zip(orders) {
-        let txns = order.txns.iter().filter(|txn| txn.zxid > start);
-        history.txns = txns.cloned().collect();
+        history.txns = order
+            .txns
+            .iter()
+            .filter(|txn| txn.zxid > start)
+            .cloned()
+            .collect();
         history.header.txns = is_complete.then_some(history.txns.len() as u64);
         if left > 0 && matches!(check(history, &quick), Verdict::Valid(_)) {
             return;
@@ -191,15 +207,19 @@ pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
 
 /// The greatest zxid that a client saw.
 fn last_seen_zxid(history: &History) -> i64 {
-    let shown = history.records.iter().map(|record| match &record.body {
-        Body::Return { zxid, .. }
-        | Body::Notify { zxid, .. }
-        | Body::Session(SessionEvent::SetWatchesDone { zxid }) => *zxid,
-        Body::Invoke { .. }
-        | Body::Indeterminate { .. }
-        | Body::Session(_)
-        | Body::Ping { .. }
-        | Body::Final => 0,
-    });
-    shown.max().unwrap_or(0)
+    history
+        .records
+        .iter()
+        .map(|record| match &record.body {
+            Body::Return { zxid, .. }
+            | Body::Notify { zxid, .. }
+            | Body::Session(SessionEvent::SetWatchesDone { zxid }) => *zxid,
+            Body::Invoke { .. }
+            | Body::Indeterminate { .. }
+            | Body::Session(_)
+            | Body::Ping { .. }
+            | Body::Final => 0,
+        })
+        .max()
+        .unwrap_or(0)
 }

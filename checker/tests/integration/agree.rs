@@ -26,11 +26,13 @@ fn disagreement(history: &History) -> Option<String> {
     bare.header.txns = None;
     let consistent = naive::consistent(history);
     let expected = if consistent { "valid" } else { "invalid" };
-    let mut variants = [("", &bare), (" with the log", history)].into_iter();
-    variants.find_map(|(how, history)| {
-        let verdict = verify(history);
-        (verdict.word() != expected).then(|| format!("expected {expected}, got{how}: {verdict}"))
-    })
+    [("", &bare), (" with the log", history)]
+        .into_iter()
+        .find_map(|(how, history)| {
+            let verdict = verify(history);
+            (verdict.word() != expected)
+                .then(|| format!("expected {expected}, got{how}: {verdict}"))
+        })
 }
 
 fn compare(seeds: std::ops::Range<u64>, history: impl Fn(u64) -> History) {

@@ -84,13 +84,15 @@ fn completed(history: &History, record: usize) -> bool {
         return false;
     };
     let later = &history.records[record + 1..];
-    let mut own = later.iter().filter(|later| later.process == invoke.process);
-    own.find_map(|later| match later.body {
-        Body::Return { xid, .. } if xid == number => Some(true),
-        Body::Indeterminate { xid } if xid == number => Some(false),
-        _ => None,
-    })
-    .unwrap_or(false)
+    later
+        .iter()
+        .filter(|later| later.process == invoke.process)
+        .find_map(|later| match later.body {
+            Body::Return { xid, .. } if xid == number => Some(true),
+            Body::Indeterminate { xid } if xid == number => Some(false),
+            _ => None,
+        })
+        .unwrap_or(false)
 }
 
 /// Runs the verifier on the order given by the zxids of the replies.
@@ -198,13 +200,14 @@ fn verifier_alone_rejects_mutated_histories() {
         assert_eq!(by_zxids(&history), Ok(()), "seed {seed}");
         let run = Run::of(&history);
         // The verifier does not check ACLs.
-        let checked = MUTATORS.into_iter();
-        let checked = checked.filter(|(property, ..)| *property != Property::AccessControl);
+        let checked = MUTATORS
+            .into_iter()
+            .filter(|(property, ..)| *property != Property::AccessControl);
         for (property, name, mutator) in checked {
             if let Some(broken) = mutator(&run, &mut mutate::Rng(seed)) {
-                let rejection = by_zxids(&broken).err();
-                let rejection =
-                    rejection.unwrap_or_else(|| panic!("seed {seed}: {name} was accepted"));
+                let rejection = by_zxids(&broken)
+                    .err()
+                    .unwrap_or_else(|| panic!("seed {seed}: {name} was accepted"));
                 rules
                     .entry(property.code())
                     .or_default()

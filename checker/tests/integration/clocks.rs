@@ -65,8 +65,14 @@ fn p8_leader_sync_holds_while_there_is_one_leader() {
     let Verdict::Valid(summary) = verdict(header, &missed(5, 2000)) else {
         panic!("a known bug must not be a violation");
     };
-    let found = summary.known_bugs.iter().map(|bug| bug.first.property);
-    assert_eq!(found.collect::<Vec<_>>(), [Property::SyncThenRead]);
+    assert_eq!(
+        summary
+            .known_bugs
+            .iter()
+            .map(|bug| bug.first.property)
+            .collect::<Vec<_>>(),
+        [Property::SyncThenRead]
+    );
 }
 
 /// The old leader may serve for 2 * (syncLimit + 1) ticks, here 24 s, plus the session timeout of 4

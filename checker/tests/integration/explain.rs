@@ -24,8 +24,11 @@ fn corrupted(seed: u64, corrupt: impl Fn(&mut Body) -> bool) -> Option<History> 
     };
     let mut history = valid_history(seed, workload);
     let third = history.records.len() / 3;
-    let mut late = history.records.iter_mut().skip(third * 2);
-    late.any(|record| corrupt(&mut record.body))
+    history
+        .records
+        .iter_mut()
+        .skip(third * 2)
+        .any(|record| corrupt(&mut record.body))
         .then_some(history)
 }
 
@@ -93,8 +96,11 @@ fn try_reduce(history: &History, violation: &Violation) -> Option<Reduction> {
 
 /// Returns the indices of the conflicting records in the original history.
 fn places(violation: &Violation, origin: &[usize]) -> Vec<usize> {
-    let records = violation.records.iter();
-    records.map(|(index, _)| origin[*index]).collect()
+    violation
+        .records
+        .iter()
+        .map(|(index, _)| origin[*index])
+        .collect()
 }
 
 #[test]
@@ -219,8 +225,11 @@ fn explanation_includes_the_expected_response() {
             text.contains(&violation.reason) && text.contains("evidence"),
             "{text}"
         );
-        let evidence = explanation.evidence.iter();
-        with_expected += evidence.filter(|one| !one.expected.is_empty()).count();
+        with_expected += explanation
+            .evidence
+            .iter()
+            .filter(|one| !one.expected.is_empty())
+            .count();
     }
     assert!(with_expected > 5, "{with_expected}");
 }

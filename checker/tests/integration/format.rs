@@ -212,8 +212,11 @@ fn log_with_a_missing_line_is_incomplete() {
     let history = sample();
     assert!(history.has_complete_log());
     let text = String::from_utf8(to_bytes(&history)).unwrap();
-    let lines = text.lines().filter(|line| !line.contains("rejected"));
-    let truncated = lines.collect::<Vec<_>>().join("\n");
+    let truncated = text
+        .lines()
+        .filter(|line| !line.contains("rejected"))
+        .collect::<Vec<_>>()
+        .join("\n");
     assert!(!read(truncated.as_bytes()).unwrap().has_complete_log());
     assert!(!History::default().has_complete_log(), "none was imported");
 }
@@ -291,9 +294,12 @@ fn format_errors_name_the_line_and_field() {
 /// Returns the example blocks of the section "Checker histories" in `docs/FORMATS.md`.
 fn documented() -> Vec<Vec<&'static str>> {
     let text = include_str!("../../../docs/FORMATS.md");
-    let section = text.split("\n## Checker histories\n").nth(1);
-    let section = section.and_then(|rest| rest.split("\n## ").next());
-    let mut blocks = section.expect("the section is there").split("```jsonl\n");
+    let mut blocks = text
+        .split("\n## Checker histories\n")
+        .nth(1)
+        .and_then(|rest| rest.split("\n## ").next())
+        .expect("the section is there")
+        .split("```jsonl\n");
     blocks.next();
     let lines = |block: &'static str| {
         let block = block.split("```").next().unwrap_or_default();

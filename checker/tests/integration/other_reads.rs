@@ -43,8 +43,9 @@ fn list(before: &[Line], prefix: &str, zxid: i64, paths: &[&str]) -> Option<Prop
 }
 
 fn who(header: Header, before: &[Line], listed: &str) -> Option<Property> {
-    let pairs = listed.split(' ').map(|text| text.split_once(':').unwrap());
-    let identities = pairs
+    let identities = listed
+        .split(' ')
+        .map(|text| text.split_once(':').unwrap())
         .map(|(scheme, id)| Identity::new(scheme, id))
         .collect();
     violated_in(

@@ -206,8 +206,11 @@ fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)])
             _ => {}
         }
     }
-    let mut left = clients.into_values();
-    Some(left.all(|client| ends_correctly(client, events)))
+    Some(
+        clients
+            .into_values()
+            .all(|client| ends_correctly(client, events)),
+    )
 }
 
 /// True if the notifications after the last response are a prefix of the expected ones.

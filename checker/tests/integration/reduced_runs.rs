@@ -50,8 +50,10 @@ fn every_violation_reduces_to_a_few_records() {
                 continue;
             };
             let explanation = explain(&broken, &options, &violation, Budget::default());
-            let reduced = explanation.reduced.as_ref();
-            let reduced = reduced.unwrap_or_else(|| panic!("{name}: {violation}"));
+            let reduced = explanation
+                .reduced
+                .as_ref()
+                .unwrap_or_else(|| panic!("{name}: {violation}"));
             let small = history::read(&reduced.file[..]).unwrap();
             let again = check(&small, &options).property();
             assert_eq!(again, Some(violation.property), "{name}");
@@ -59,10 +61,11 @@ fn every_violation_reduces_to_a_few_records() {
             assert!(reported.contains(violation.property.name()), "{reported}");
             assert!(!reported.contains("(no path)"), "{reported}");
             assert!(!reported.contains("0xffff"), "{reported}");
-            let must = REQUIRED_PHRASES
+            for word in REQUIRED_PHRASES
                 .iter()
-                .filter(|(broken, _)| *broken == name);
-            for word in must.flat_map(|(_, words)| *words) {
+                .filter(|(broken, _)| *broken == name)
+                .flat_map(|(_, words)| *words)
+            {
                 assert!(reported.contains(word), "{word}: {reported}");
             }
             assert!((1..=5).contains(&explanation.evidence.len()), "{reported}");

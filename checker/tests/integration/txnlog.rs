@@ -36,8 +36,9 @@ fn every_kind_of_transaction_is_read() {
         (20, text("/queue/c")),
         (-11, vec![0, 0, 0, 0]),
     ];
-    let records = (1..).zip(bodies);
-    let records = records.map(|(at, (kind, body))| (0x1f, at, EPOCH + i64::from(at), kind, body));
+    let records = (1..)
+        .zip(bodies)
+        .map(|(at, (kind, body))| (0x1f, at, EPOCH + i64::from(at), kind, body));
     let read = read_log(&file(&records.collect::<Vec<_>>())[..]).unwrap();
     let kinds: Vec<TxnKind> = read.iter().map(|txn| txn.kind.clone()).collect();
     use TxnKind::*;

@@ -234,8 +234,10 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
 #[test]
 fn pipelined_sets_are_placed_where_all_of_them_fit() {
     let sets = |paths: &[&str]| -> Vec<Op> {
-        let each = paths.iter().map(|&path| op::set(path, "lost", -1));
-        each.collect()
+        paths
+            .iter()
+            .map(|&path| op::set(path, "lost", -1))
+            .collect()
     };
     let mut lines = vec![
         made(1, 100, "/q/own", 6),

@@ -52,8 +52,11 @@ fn omitting_clients_keeps_a_run_valid() {
 
 /// P10: a notification never comes.
 fn never_notified(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
-    let notifications = run.history.records.iter().enumerate();
-    let targets: Vec<usize> = notifications
+    let targets: Vec<usize> = run
+        .history
+        .records
+        .iter()
+        .enumerate()
         .filter(|(_, record)| matches!(record.body, Body::Notify { .. }))
         .map(|(index, _)| index)
         .collect();
@@ -139,11 +142,14 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
         println!("{} {name}: {tally:?}", property.code());
     }
     let detected = |property: Property| {
-        let of = tallies.iter().filter(|((other, _), _)| *other == property);
-        of.map(|(_, tally)| tally.detected).sum::<usize>()
+        tallies
+            .iter()
+            .filter(|((other, _), _)| *other == property)
+            .map(|(_, tally)| tally.detected)
+            .sum::<usize>()
     };
-    let all = Property::ALL.into_iter();
-    let never: Vec<&str> = all
+    let never: Vec<&str> = Property::ALL
+        .into_iter()
         .filter(|&property| detected(property) == 0)
         .map(Property::code)
         .collect();

@@ -123,13 +123,21 @@ impl ActiveWatches {
             bytes += cost;
             pick(&mut current).push(path.clone());
         };
-        self.data.iter().for_each(|p| add(p, |l| &mut l.data));
-        self.exist.iter().for_each(|p| add(p, |l| &mut l.exist));
-        self.child.iter().for_each(|p| add(p, |l| &mut l.child));
-        let persistent = self.persistent.iter();
-        let recursive = self.recursive.iter();
-        persistent.for_each(|p| add(p, |l| &mut l.persistent));
-        recursive.for_each(|p| add(p, |l| &mut l.recursive));
+        for path in &self.data {
+            add(path, |lists| &mut lists.data);
+        }
+        for path in &self.exist {
+            add(path, |lists| &mut lists.exist);
+        }
+        for path in &self.child {
+            add(path, |lists| &mut lists.child);
+        }
+        for path in &self.persistent {
+            add(path, |lists| &mut lists.persistent);
+        }
+        for path in &self.recursive {
+            add(path, |lists| &mut lists.recursive);
+        }
         if !current.is_empty() {
             batches.push(current);
         }

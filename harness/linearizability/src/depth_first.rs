@@ -73,8 +73,11 @@ pub(super) fn find_order<M: Model>(
     let spans = Vec::from_iter(history.iter().map(|operation| {
         let end = operation.ret.map(End::Returns).unwrap_or_else(|| {
             let next = groups.len();
-            let group = groups.entry((&operation.op, &operation.outcome));
-            End::Indeterminate(*group.or_insert(next))
+            End::Indeterminate(
+                *groups
+                    .entry((&operation.op, &operation.outcome))
+                    .or_insert(next),
+            )
         });
         Span {
             call: operation.call,
@@ -185,8 +188,7 @@ impl<'a> DepthFirst<'a> {
     /// The operations that may follow in `state`, the most promising first. `deadline` is the earliest
     /// return of an operation that is not in the order.
     fn choices(&mut self, state: u32, deadline: i64) -> Vec<Choice> {
-        let called = self.calls.range(..=(deadline, u32::MAX));
-        let called = Vec::from_iter(called.map(|(_, op)| *op));
+        let called = Vec::from_iter(self.calls.range(..=(deadline, u32::MAX)).map(|(_, op)| *op));
         let mut choices = Vec::new();
         let mut blocked = Vec::new();
         for op in called {

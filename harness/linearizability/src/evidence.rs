@@ -18,8 +18,11 @@ impl<const W: usize> Search<'_, W> {
     /// overwrite.
     pub(super) fn order(&mut self) -> Vec<u32> {
         let steps = self.chains.read(self.best().chain);
-        let seen = steps.iter().filter(|step| !step.hidden);
-        let seen: Vec<u32> = seen.map(|step| step.op).collect();
+        let seen: Vec<u32> = steps
+            .iter()
+            .filter(|step| !step.hidden)
+            .map(|step| step.op)
+            .collect();
         if seen.len() == steps.len() {
             return seen;
         }
@@ -53,8 +56,8 @@ impl<const W: usize> Search<'_, W> {
             }
         }
         let seen = seen.into_iter().map(Some).chain([None]);
-        let order = gaps.into_iter().zip(seen);
-        order
+        gaps.into_iter()
+            .zip(seen)
             .flat_map(|(gap, op)| gap.into_iter().flatten().chain(op))
             .collect()
     }
@@ -65,9 +68,11 @@ impl<const W: usize> Search<'_, W> {
         let mut states: Vec<u32> = self.live.iter().map(|entry| entry.state).collect();
         states.sort_unstable();
         states.dedup();
-        let kept = states.iter().take(STATES_KEPT_MAX);
-        let words = kept.map(|state| self.states.describe_state(*state));
-        let words: Vec<String> = words.collect();
+        let words: Vec<String> = states
+            .iter()
+            .take(STATES_KEPT_MAX)
+            .map(|state| self.states.describe_state(*state))
+            .collect();
         let reason = format!(
             "{}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
             self.states.describe_observation(op),
@@ -80,15 +85,21 @@ impl<const W: usize> Search<'_, W> {
         // Take one of the orders that are still valid, and report its last update as the operation
         // that produced the current state.
         let best = self.best();
-        let steps = self.chains.read(best.chain).into_iter().rev();
-        let mut changes =
-            steps.filter(|step| !step.hidden && self.class(step.op) != Class::ReadOnly);
-        let last = changes.next().map(|step| step.op);
-        let others = self.occupied.iter().map(|slot| self.pending[slot].op);
-        let others = others.filter(|other| {
-            *other != op && Some(*other) != last && self.class(*other) != Class::ReadOnly
-        });
-        let others = others.take(OTHERS_NAMED_MAX - last.iter().len());
+        let last = self
+            .chains
+            .read(best.chain)
+            .into_iter()
+            .rev()
+            .find(|step| !step.hidden && self.class(step.op) != Class::ReadOnly)
+            .map(|step| step.op);
+        let others = self
+            .occupied
+            .iter()
+            .map(|slot| self.pending[slot].op)
+            .filter(|other| {
+                *other != op && Some(*other) != last && self.class(*other) != Class::ReadOnly
+            })
+            .take(OTHERS_NAMED_MAX - last.iter().len());
         let last = last.map(|last| (last as usize, PRECEDING_WRITER.to_owned()));
         let others =
             others.map(|op| (op as usize, "in flight, but does not explain it".to_owned()));

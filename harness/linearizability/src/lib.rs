@@ -302,17 +302,21 @@ pub fn check_within<M: Model>(
             configurations: budget.configurations - order.visited,
             ..*budget
         };
-        let operations = indices.iter().map(|index| &history[*index as usize]);
-        let operations: Vec<&OperationOf<M>> = operations.collect();
+        let operations: Vec<&OperationOf<M>> = indices
+            .iter()
+            .map(|index| &history[*index as usize])
+            .collect();
         let (verdict, visited) =
             check_object(model, key, &operations, &left, &mut depth_first_budget);
         order.visited = (order.visited + visited).min(budget.configurations);
         match verdict {
             Verdict::Valid(found) => {
-                let found = found.operations.into_iter();
-                order
-                    .operations
-                    .extend(found.map(|place| indices[place as usize]));
+                order.operations.extend(
+                    found
+                        .operations
+                        .into_iter()
+                        .map(|place| indices[place as usize]),
+                );
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             // One invalid object makes the history invalid, even if another object is unknown.

@@ -121,15 +121,19 @@ impl<const W: usize> ParetoFront<W> {
 
     /// The entries that are not dominated.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Configuration<W>> {
-        let both = self.entries.iter().zip(&self.links);
-        both.filter(|(_, (_, dominated))| !dominated)
+        self.entries
+            .iter()
+            .zip(&self.links)
+            .filter(|(_, (_, dominated))| !dominated)
             .map(|(entry, _)| entry)
     }
 
     /// Like [`ParetoFront::iter`], for applying the same change to every entry.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Configuration<W>> {
-        let both = self.entries.iter_mut().zip(&self.links);
-        both.filter(|(_, (_, dominated))| !dominated)
+        self.entries
+            .iter_mut()
+            .zip(&self.links)
+            .filter(|(_, (_, dominated))| !dominated)
             .map(|(entry, _)| entry)
     }
 

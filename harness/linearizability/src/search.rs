@@ -55,12 +55,14 @@ pub(super) fn search<M: Model>(
     history: &[&OperationOf<M>],
     budget: &Budget,
 ) -> (Verdict, u64) {
-    let spans = history.iter().map(|operation| Span {
-        call: operation.call,
-        ret: operation.ret,
-        class: model.class(&operation.op, operation.outcome.as_ref()),
-    });
-    let spans: Vec<Span> = spans.collect();
+    let spans: Vec<Span> = history
+        .iter()
+        .map(|operation| Span {
+            call: operation.call,
+            ret: operation.ret,
+            class: model.class(&operation.op, operation.outcome.as_ref()),
+        })
+        .collect();
     search_object(&mut States::new(model, key, history), &spans, budget)
 }
 
@@ -229,8 +231,9 @@ impl<'a, const W: usize> Search<'a, W> {
 
     fn call(&mut self, op: u32) {
         let class = self.class(op);
-        let slot = (0..self.pending.len()).find(|slot| !self.occupied.has(*slot));
-        let slot = slot.expect("there is a slot for every in-flight operation");
+        let slot = (0..self.pending.len())
+            .find(|slot| !self.occupied.has(*slot))
+            .expect("there is a slot for every in-flight operation");
         self.first[slot] = self.order_among_equals(op, slot, class);
         self.pending[slot] = Pending { op, slot, class };
         self.occupied = self.occupied.with(slot);
@@ -295,8 +298,11 @@ impl<'a, const W: usize> Search<'a, W> {
     /// Handles the return of `op` by keeping the configurations that explain it. Returns `false` if
     /// there are none, and an error if the budget is exhausted.
     fn ret(&mut self, op: u32, budget: &Budget) -> Result<bool, Inconclusive> {
-        let slot = self.occupied.iter().find(|at| self.pending[*at].op == op);
-        let slot = slot.expect("the operation is in flight");
+        let slot = self
+            .occupied
+            .iter()
+            .find(|at| self.pending[*at].op == op)
+            .expect("the operation is in flight");
         if self.live.iter().all(|entry| entry.applied.has(slot)) {
             for entry in self.live.iter_mut() {
                 entry.applied = entry.applied.without(slot);

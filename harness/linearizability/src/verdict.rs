@@ -80,8 +80,7 @@ pub(super) const PRECEDING_WRITER: &str = "produced the preceding state";
 impl Violation {
     /// Returns the operation that produced the preceding state, if a search found one.
     pub fn preceding_writer(&self) -> Option<usize> {
-        let mut with = self.with.iter();
-        let left = with.find(|(_, part)| part == PRECEDING_WRITER);
+        let left = self.with.iter().find(|(_, part)| part == PRECEDING_WRITER);
         left.map(|(operation, _)| *operation)
     }
 
@@ -90,12 +89,12 @@ impl Violation {
         let (first, others) = operations
             .split_first()
             .expect("a violation has an operation");
-        let others = others
-            .iter()
-            .map(|at| (*at as usize, "contradicts it".to_owned()));
         Violation {
             operation: *first as usize,
-            with: others.collect(),
+            with: others
+                .iter()
+                .map(|at| (*at as usize, "contradicts it".to_owned()))
+                .collect(),
             reason: reason.into(),
             states: Vec::new(),
             states_omitted: 0,

@@ -194,8 +194,10 @@ impl World {
         act: impl FnOnce(&mut Directory, &mut Env<'_>) -> T,
     ) -> Option<T> {
         self.inner.with(|state, env| {
-            let mut mine = state.directories.iter_mut();
-            let directory = mine.find(|directory| directory.host == host)?;
+            let directory = state
+                .directories
+                .iter_mut()
+                .find(|directory| directory.host == host)?;
             Some(act(directory, env))
         })
     }

@@ -108,8 +108,11 @@ impl Net {
         serial: u64,
         cx: &mut Context<'_>,
     ) -> Poll<(ConnRef, SocketAddr)> {
-        let ours = self.listeners.get_mut(&(host, port));
-        let Some(backlog) = ours.filter(|backlog| backlog.serial == serial) else {
+        let Some(backlog) = self
+            .listeners
+            .get_mut(&(host, port))
+            .filter(|backlog| backlog.serial == serial)
+        else {
             return Poll::Pending;
         };
         let is_ready = |first: &mut Incoming| first.ready_ns <= env.now_ns;
@@ -167,8 +170,10 @@ impl Net {
             return DialResult::Refused(at_ns);
         }
         let conn = self.connect(dial, there.pid);
-        let backlog = self.listeners.get_mut(&(dial.to, dial.port));
-        let backlog = backlog.expect("the listener exists");
+        let backlog = self
+            .listeners
+            .get_mut(&(dial.to, dial.port))
+            .expect("the listener exists");
         if backlog.waiting.len() >= BACKLOG_MAX {
             self.remove(conn.slot);
             return DialResult::Lost;

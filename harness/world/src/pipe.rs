@@ -284,11 +284,11 @@ impl Pipe {
 
     /// The number of unread bytes that have arrived.
     pub(super) fn arrived(&self, now_ns: u64) -> usize {
-        let due = self
-            .deliveries
+        self.deliveries
             .iter()
-            .take_while(|delivery| delivery.due_ns <= now_ns);
-        due.map(|delivery| delivery.len).sum()
+            .take_while(|delivery| delivery.due_ns <= now_ns)
+            .map(|delivery| delivery.len)
+            .sum()
     }
 
     pub(super) fn unread(&self) -> usize {

@@ -89,8 +89,10 @@ pub fn current_host() -> Option<(u64, String)> {
     let inner = simulator::<KillGuard>().world()?;
     inner.with(|state, env| {
         let is_running = |main: &HostMain| main.node.id() == node;
-        let mut hosts = state.hosts.iter();
-        let host = hosts.find(|host| host.main.as_ref().is_some_and(is_running))?;
+        let host = state
+            .hosts
+            .iter()
+            .find(|host| host.main.as_ref().is_some_and(is_running))?;
         Some((env.now_ns, host.name.clone()))
     })
 }
@@ -143,8 +145,14 @@ async fn tear_down() {
         for directory in &mut state.directories {
             directory.clear();
         }
-        let mains = state.hosts.iter_mut().map(|host| host.main.take());
-        (mains.collect::<Vec<_>>(), state.conductor.take())
+        (
+            state
+                .hosts
+                .iter_mut()
+                .map(|host| host.main.take())
+                .collect::<Vec<_>>(),
+            state.conductor.take(),
+        )
     });
     drop(leftovers);
 }

@@ -131,8 +131,11 @@ impl State {
     /// Applies the death of a host's process to the network and the disks.
     pub(super) fn host_died(&mut self, env: &mut Env<'_>, host: HostId, termination: Termination) {
         self.net.host_died(env, host, termination);
-        let mine = self.directories.iter_mut();
-        for directory in mine.filter(|directory| directory.host == host) {
+        for directory in self
+            .directories
+            .iter_mut()
+            .filter(|directory| directory.host == host)
+        {
             match termination {
                 Termination::Close | Termination::ResetOnWrite => directory.process_died(env),
                 Termination::PowerLoss => directory.lose_power(env),

@@ -113,8 +113,9 @@ pub fn begin_step() {
 
 /// Does work that belongs to no step and may take any time, such as checking a history.
 pub fn unwatched<T>(work: impl FnOnce() -> T) -> T {
-    let progress = COUNTER.with_borrow(|it| Some(it.as_ref()?.counter.progress.clone()));
-    let progress = progress.unwrap_or_default();
+    let progress = COUNTER
+        .with_borrow(|it| Some(it.as_ref()?.counter.progress.clone()))
+        .unwrap_or_default();
     progress.is_exempt.store(true, SeqCst);
     let result = work();
     // Otherwise the work would be charged to the step and the second that it has interrupted.

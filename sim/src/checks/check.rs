@@ -85,8 +85,11 @@ mod tests {
             return String::new();
         }
         let source = fs::read_to_string(path).unwrap();
-        let code = source.lines().filter_map(|line| line.split("//").next());
-        code.flat_map(str::split_whitespace).collect()
+        source
+            .lines()
+            .filter_map(|line| line.split("//").next())
+            .flat_map(str::split_whitespace)
+            .collect()
     }
 
     #[test]

@@ -167,13 +167,14 @@ impl Findings {
     pub fn evaluations(&self) -> BTreeMap<String, Evaluations> {
         let mut all = BTreeMap::new();
         for (invariant, counts) in Invariant::ALL.iter().zip(&self.counts) {
-            let used = Exemption::VARIANTS
-                .iter()
-                .zip(counts.exempt)
-                .filter(|(_, count)| *count > 0);
             let evaluations = Evaluations {
                 evaluated: counts.evaluated,
-                exempt: used.map(|(it, count)| (format!("{it:?}"), count)).collect(),
+                exempt: Exemption::VARIANTS
+                    .iter()
+                    .zip(counts.exempt)
+                    .filter(|(_, count)| *count > 0)
+                    .map(|(it, count)| (format!("{it:?}"), count))
+                    .collect(),
             };
             if evaluations != Evaluations::default() {
                 all.insert(invariant.name().into(), evaluations);

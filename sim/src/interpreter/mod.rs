@@ -30,11 +30,14 @@ impl Interpreter for Gamekeeper {
             }
         })?;
         let first: BTreeMap<u32, u32> = history.header.same_client.iter().copied().collect();
-        let records = history.records.iter().map(|record| ClientRecord {
-            owner: first.get(&record.process).copied().map(Actor::Client),
-            ..client_record(record)
-        });
-        Ok(records.collect())
+        Ok(history
+            .records
+            .iter()
+            .map(|record| ClientRecord {
+                owner: first.get(&record.process).copied().map(Actor::Client),
+                ..client_record(record)
+            })
+            .collect())
     }
 
     fn meaning(&self, property: &str) -> Option<Meaning> {

@@ -73,8 +73,12 @@ pub fn named_by(text: &str) -> Vec<Subject<'_>> {
     subjects.extend(files_in(text));
     subjects.extend(names_in(text).map(Subject::Shared));
     for word in text.split(|c: char| !c.is_alphabetic()) {
-        let parts = PARTS.iter().filter(|it| it.words.contains(&word));
-        subjects.extend(parts.map(|it| Subject::Local(it.name)));
+        subjects.extend(
+            PARTS
+                .iter()
+                .filter(|it| it.words.contains(&word))
+                .map(|it| Subject::Local(it.name)),
+        );
     }
     subjects
 }
@@ -95,10 +99,11 @@ pub fn changed_by(text: &str) -> Vec<Subject<'_>> {
         }
         return subjects;
     }
-    let parts = PARTS
+    PARTS
         .iter()
-        .filter(|part| part.events.iter().any(|it| text.starts_with(it)));
-    parts.map(|it| Subject::Local(it.name)).collect()
+        .filter(|part| part.events.iter().any(|it| text.starts_with(it)))
+        .map(|it| Subject::Local(it.name))
+        .collect()
 }
 
 /// Every transaction names its session, but only opening and closing change that session. Creating
@@ -115,8 +120,7 @@ fn changed_by_transaction(text: &str) -> Vec<Subject<'_>> {
 
 /// Returns the files of a data directory that `text` names, under their final names.
 fn files_in(text: &str) -> impl Iterator<Item = Subject<'_>> {
-    let words = text.split(|c: char| !c.is_alphanumeric() && !".*".contains(c));
-    words
+    text.split(|c: char| !c.is_alphanumeric() && !".*".contains(c))
         .filter(|word| !word.ends_with('*'))
         .map(|word| word.trim_end_matches('.').trim_end_matches(".tmp"))
         .filter(|word| matches!(word.split_once('.'), Some(("log" | "snap" | "epoch", _))))

@@ -106,8 +106,10 @@ impl CommittedLog {
         let is_open = |txn: &Txn| txn.session == session && txn.kind == TxnKind::Open;
         let committed = self.opens.get(&session).copied().unwrap_or(0);
         let last = self.by_zxid.keys().next_back().copied();
-        let in_flight = self.proposed.range(last.unwrap_or_default()..);
-        let in_flight = in_flight.filter_map(|(_, payloads)| txn::decode(payloads.first()?).ok());
+        let in_flight = self
+            .proposed
+            .range(last.unwrap_or_default()..)
+            .filter_map(|(_, payloads)| txn::decode(payloads.first()?).ok());
         committed
             + in_flight
                 .filter(|(header, body)| is_open(&txn_of(header, body)))
@@ -116,8 +118,10 @@ impl CommittedLog {
 
     /// Adds the log to a history.
     pub fn add_to(&self, history: &mut History) {
-        let indices = self.by_zxid.values().flatten();
-        history.txns = indices
+        history.txns = self
+            .by_zxid
+            .values()
+            .flatten()
             .map(|index| self.commits[*index].txn.clone())
             .collect();
         history.header.txns = Some(self.by_zxid.len() as u64);

@@ -49,8 +49,9 @@ impl PublishedConfiguration {
 
     /// True if `holds` is true for a majority of each set of voters.
     pub fn is_quorum(&self, holds: impl Fn(&Replica) -> bool) -> bool {
-        let mut sets = self.voter_sets.iter();
-        sets.all(|voters| voters.iter().filter(|voter| holds(voter)).count() >= majority(voters))
+        self.voter_sets
+            .iter()
+            .all(|voters| voters.iter().filter(|voter| holds(voter)).count() >= majority(voters))
     }
 }
 

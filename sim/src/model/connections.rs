@@ -87,9 +87,9 @@ impl Connection {
         } else {
             frame.header
         };
-        let index =
-            header.and_then(|header| self.pending.iter().position(|it| it.xid == header.xid));
-        self.answered = index.and_then(|index| self.pending.remove(index));
+        self.answered = header
+            .and_then(|header| self.pending.iter().position(|it| it.xid == header.xid))
+            .and_then(|index| self.pending.remove(index));
         // A client that has already disconnected is granted nothing.
         if let Some(response) = &frame.connect
             && response.timeout_ms > 0

@@ -130,8 +130,10 @@ impl Ensembles {
 
     /// How many configuration entries servers have created.
     pub fn configuration_count(&self) -> usize {
-        let all = self.by_id.values();
-        all.map(|of| of.replicas.configuration_count()).sum()
+        self.by_id
+            .values()
+            .map(|of| of.replicas.configuration_count())
+            .sum()
     }
 
     /// Every ensemble that clients have used.

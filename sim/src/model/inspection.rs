@@ -24,17 +24,21 @@ struct Znode {
 impl Inspection {
     pub fn of(server: &Server) -> Inspection {
         let database = server.database();
-        let nodes = database.tree().nodes().into_iter().map(|node| {
-            let znode = Znode {
-                data: node.data().map(<[u8]>::to_vec),
-                acl: node.acl().to_vec(),
-                stat: node.stat(),
-            };
-            (node.path().to_string(), znode)
-        });
         Inspection {
             zxid: database.last_zxid(),
-            nodes: nodes.collect(),
+            nodes: database
+                .tree()
+                .nodes()
+                .into_iter()
+                .map(|node| {
+                    let znode = Znode {
+                        data: node.data().map(<[u8]>::to_vec),
+                        acl: node.acl().to_vec(),
+                        stat: node.stat(),
+                    };
+                    (node.path().to_string(), znode)
+                })
+                .collect(),
             sessions: database.sessions().iter().collect(),
             reports_mismatch: server.service().digest_check().mismatch().is_some(),
         }

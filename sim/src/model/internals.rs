@@ -156,11 +156,11 @@ impl Internals for Server {
     }
 
     fn identities(&self, session: SessionId) -> Vec<Id> {
-        let conns = self
-            .clients()
+        self.clients()
             .conns()
-            .filter(|it| it.session_id() == session);
-        conns.flat_map(|it| it.identities.iter().cloned()).collect()
+            .filter(|it| it.session_id() == session)
+            .flat_map(|it| it.identities.iter().cloned())
+            .collect()
     }
 
     fn stall_reasons(&self) -> [(&'static str, bool); STALL_REASONS] {

@@ -85,11 +85,11 @@ impl LinkMessage {
 
     /// The highest feature level of the configurations among the entries.
     pub fn proposed_level(&self) -> Option<FeatureLevel> {
-        let configurations = self
-            .entries()
+        self.entries()
             .iter()
-            .filter_map(|entry| entry.configuration().ok()?);
-        configurations.map(|it| it.level).max()
+            .filter_map(|entry| entry.configuration().ok()?)
+            .map(|it| it.level)
+            .max()
     }
 
     pub fn service(&self) -> Option<&ServiceMessage> {
@@ -135,13 +135,13 @@ mod tests {
         let mut named = 0;
         for kind in 0..=u8::MAX {
             // Enough zeros for the longest fixed part of any message.
-            let shapes = (0..40).map(|zeroes| {
+            let decoded = (0..40).find_map(|zeroes| {
                 let mut bytes = vec![kind];
                 bytes.resize(1 + zeroes, 0);
-                wire::decode(&Bytes::from(bytes))
+                wire::decode(&Bytes::from(bytes)).ok()
             });
-            let mut read = shapes.flatten().map(|message| format!("{message:?}"));
-            if let Some(message) = read.next() {
+            if let Some(message) = decoded {
+                let message = format!("{message:?}");
                 let name = message.split(|c: char| !c.is_alphanumeric()).next();
                 assert_eq!(
                     name,

@@ -29,8 +29,10 @@ pub fn is_quorum(configuration: &Configuration, agrees: impl Fn(ReplicaId) -> bo
 
 /// The last zxid that is durable on a quorum.
 pub fn commit_index(configuration: &Configuration, durable_on: impl Fn(ReplicaId) -> Zxid) -> Zxid {
-    let ends = sides(configuration).flat_map(voters).map(&durable_on);
-    ends.filter(|end| is_quorum(configuration, |voter| durable_on(voter) >= *end))
+    sides(configuration)
+        .flat_map(voters)
+        .map(&durable_on)
+        .filter(|end| is_quorum(configuration, |voter| durable_on(voter) >= *end))
         .max()
         .unwrap_or(Zxid::ZERO)
 }

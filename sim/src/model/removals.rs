@@ -33,9 +33,11 @@ impl MembershipHistory {
 }
 
 pub fn members_of(configuration: &Configuration) -> BTreeSet<ServerId> {
-    let sides = configuration
+    configuration
         .outgoing
         .iter()
-        .chain([&configuration.members]);
-    sides.flat_map(BTreeMap::keys).copied().collect()
+        .chain([&configuration.members])
+        .flat_map(BTreeMap::keys)
+        .copied()
+        .collect()
 }

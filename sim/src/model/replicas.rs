@@ -37,9 +37,12 @@ impl Replicas {
 
     /// True if either side of the last committed configuration has a lost replica of this server.
     pub fn counts_on_lost_replica(&self, server: ServerId) -> bool {
-        let committed = self.logs.configuration_at(self.committed).into_iter();
-        let mut voters = committed.flat_map(|(_, it)| &it.voter_sets).flatten();
-        voters.any(|voter| voter.server == server && !self.exists(voter))
+        self.logs
+            .configuration_at(self.committed)
+            .into_iter()
+            .flat_map(|(_, it)| &it.voter_sets)
+            .flatten()
+            .any(|voter| voter.server == server && !self.exists(voter))
     }
 
     /// Whether the server is an incoming voter of the last configuration in its log, if it has one.
@@ -63,8 +66,11 @@ impl Replicas {
     /// The configuration at `zxid`, and all configurations after `after`.
     pub fn since(&self, zxid: Zxid, after: Zxid) -> impl Iterator<Item = &PublishedConfiguration> {
         let later = self.logs.configurations.range((Excluded(after), Unbounded));
-        let all = self.logs.configuration_at(zxid).into_iter().chain(later);
-        all.map(|(_, configuration)| configuration)
+        self.logs
+            .configuration_at(zxid)
+            .into_iter()
+            .chain(later)
+            .map(|(_, configuration)| configuration)
     }
 
     /// Forgets the replica of a server that has lost its data directory.

@@ -41,9 +41,10 @@ pub fn find_unpurged(
         return Some(format!("{snapshots} snapshots"));
     }
     // A snapshot from the leader starts a new generation, which makes all earlier ones useless.
-    let finished = names.clone().filter(|name| !is_unfinished(name));
-    let generations =
-        finished.filter_map(|name| Some(name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?.0));
+    let generations = names
+        .clone()
+        .filter(|name| !is_unfinished(name))
+        .filter_map(|name| Some(name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?.0));
     if generations.clone().min() != generations.max() {
         return Some("a snapshot that one from the leader has superseded".into());
     }

@@ -10,8 +10,9 @@ const BODY_BEGIN_BYTES_MAX: usize = 64;
 
 /// The feature level of the snapshot body that begins in these bytes, if there is one.
 pub fn snapshot_level(bytes: &[u8]) -> Option<FeatureLevel> {
-    let mut windows = bytes[..bytes.len().min(BODY_BEGIN_BYTES_MAX)].windows(BODY_BEGIN.len() + 4);
-    let version = windows.find_map(|window| window.strip_prefix(BODY_BEGIN)?.first_chunk())?;
+    let version = bytes[..bytes.len().min(BODY_BEGIN_BYTES_MAX)]
+        .windows(BODY_BEGIN.len() + 4)
+        .find_map(|window| window.strip_prefix(BODY_BEGIN)?.first_chunk())?;
     Some(FeatureLevel(u32::from_be_bytes(*version).saturating_sub(2)))
 }
 

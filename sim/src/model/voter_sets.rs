@@ -38,8 +38,10 @@ pub struct Voters<'a> {
 
 impl Voters<'_> {
     fn in_force(&self) -> impl Iterator<Item = &PublishedConfiguration> {
-        let main = self.ensembles.main().into_iter();
-        main.flat_map(|ensemble| ensemble.replicas.in_force())
+        self.ensembles
+            .main()
+            .into_iter()
+            .flat_map(|ensemble| ensemble.replicas.in_force())
     }
 
     /// One line for each configuration that may be in force.
@@ -61,8 +63,12 @@ impl Voters<'_> {
     /// True if every configuration that may be in force lists this server.
     pub fn is_member(&self, server: ServerId) -> bool {
         self.in_force().all(|configuration| {
-            let mut voters = configuration.voter_sets.iter().flatten();
-            configuration.observers.contains(&server) || voters.any(|it| it.server == server)
+            configuration.observers.contains(&server)
+                || configuration
+                    .voter_sets
+                    .iter()
+                    .flatten()
+                    .any(|it| it.server == server)
         })
     }
 
@@ -80,22 +86,21 @@ impl Voters<'_> {
     fn voter_sets_among(&self, remains: impl Fn(ServerId) -> bool) -> Vec<VoterSet> {
         let main = self.ensembles.main();
         let exists = |replica: &&Replica| main.is_some_and(|main| main.replicas.exists(replica));
-        let sets = self
-            .in_force()
-            .flat_map(|configuration| &configuration.voter_sets);
-        sets.map(|voters| {
-            let mut voters = voters.clone();
-            voters.retain(|voter| remains(voter.server));
-            VoterSet {
-                intact: voters
-                    .iter()
-                    .filter(exists)
-                    .map(|replica| replica.server)
-                    .collect(),
-                needed: majority(&voters),
-            }
-        })
-        .collect()
+        self.in_force()
+            .flat_map(|configuration| &configuration.voter_sets)
+            .map(|voters| {
+                let mut voters = voters.clone();
+                voters.retain(|voter| remains(voter.server));
+                VoterSet {
+                    intact: voters
+                        .iter()
+                        .filter(exists)
+                        .map(|replica| replica.server)
+                        .collect(),
+                    needed: majority(&voters),
+                }
+            })
+            .collect()
     }
 
     /// True if the available servers are a quorum after a reconfiguration to `voters`. A remaining

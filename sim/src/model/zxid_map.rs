@@ -63,8 +63,9 @@ impl<T> ZxidMap<T> {
 
     pub fn get(&self, zxid: Zxid) -> Option<&T> {
         let list = self.epochs.get(&zxid.epoch())?;
-        let listed = list.get(zxid.counter() as usize).and_then(Option::as_ref);
-        listed.or_else(|| self.stray.get(&zxid))
+        list.get(zxid.counter() as usize)
+            .and_then(Option::as_ref)
+            .or_else(|| self.stray.get(&zxid))
     }
 
     /// Returns the greatest zxid in `range` for which the map has a value.

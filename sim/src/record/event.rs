@@ -288,8 +288,9 @@ mod prefixed {
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         let text = String::deserialize(from)?;
         let digits = text.strip_prefix("0x");
-        let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        number.ok_or_else(|| D::Error::custom(format!("expected a number like 0x1f: {text:?}")))
+        digits
+            .and_then(|digits| u64::from_str_radix(digits, 16).ok())
+            .ok_or_else(|| D::Error::custom(format!("expected a number like 0x1f: {text:?}")))
     }
 }
 
@@ -309,9 +310,10 @@ mod digits {
         D: Deserializer<'de>,
     {
         let text = String::deserialize(from)?;
-        let number = u64::from_str_radix(&text, 16).ok();
-        let number = number.and_then(|number| T::try_from(number).ok());
-        number.ok_or_else(|| D::Error::custom(format!("not hexadecimal: {text:?}")))
+        u64::from_str_radix(&text, 16)
+            .ok()
+            .and_then(|number| T::try_from(number).ok())
+            .ok_or_else(|| D::Error::custom(format!("not hexadecimal: {text:?}")))
     }
 }
 

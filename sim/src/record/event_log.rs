@@ -278,8 +278,10 @@ fn recorded(event: &Event) -> Option<stored::Event> {
         Event::EpochCurrent(epoch) => stored::Event::EpochCurrent { epoch: epoch.0 },
         Event::Configuration(last) => {
             let configuration = PublishedConfiguration::of(last);
-            let sets = configuration.voter_sets.iter();
-            let ids = sets.map(|voters| voters.iter().map(|replica| replica.server.0).collect());
+            let ids = configuration
+                .voter_sets
+                .iter()
+                .map(|voters| voters.iter().map(|replica| replica.server.0).collect());
             stored::Event::Members {
                 since: id(&last.zxid),
                 majorities: ids.collect(),

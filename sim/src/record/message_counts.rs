@@ -19,8 +19,9 @@ impl MessageCounts {
 
     /// The counts by type, omitting types that were never delivered.
     pub fn counts(&self) -> BTreeMap<String, u64> {
-        let counted = MessageKind::VARIANTS.iter().zip(self.0.iter());
-        counted
+        MessageKind::VARIANTS
+            .iter()
+            .zip(self.0.iter())
             .map(|(name, count)| (name.to_string(), count.load(Ordering::Relaxed)))
             .filter(|(_, count)| *count > 0)
             .collect()

@@ -73,13 +73,18 @@ impl Tally {
         outcome.recoveries = self.recoveries;
         outcome.actions = self.actions.clone();
         outcome.skipped.extend(self.skipped_actions.clone());
-        let armed = self.armed_ns.iter();
-        outcome.armed_ns = armed.map(|(name, ns)| (name.to_string(), *ns)).collect();
+        outcome.armed_ns = self
+            .armed_ns
+            .iter()
+            .map(|(name, ns)| (name.to_string(), *ns))
+            .collect();
         let mut exemptions = model.exemptions().clone();
         exemptions.grant_implied(model.scenario());
         outcome.exemptions = Vec::from_iter(exemptions.names());
-        let probes = model.probes().0.iter();
-        outcome.probes = probes
+        outcome.probes = model
+            .probes()
+            .0
+            .iter()
             .map(|(name, count)| (name.to_string(), *count))
             .collect();
         if self.later_releases_rejected > 0 {

@@ -86,8 +86,10 @@ impl CrashProgress {
             // These crash points are not triggered by a disk operation.
             CrashPoint::AfterLogSync | CrashPoint::AfterUnsyncedMessage => false,
             CrashPoint::AfterEpochSync => {
-                let copy = file.get(.."epoch.x".len());
-                let Some(copy) = copy.filter(|copy| copy.starts_with("epoch.")) else {
+                let Some(copy) = file
+                    .get(.."epoch.x".len())
+                    .filter(|copy| copy.starts_with("epoch."))
+                else {
                     return false;
                 };
                 let before = std::mem::replace(&mut self.epoch_copy, copy.to_string());

@@ -44,11 +44,13 @@ pub(super) struct DivergencePhase {
 
 impl DivergencePhase {
     pub(super) fn new(builder: WorldBuilder, servers: &[HostId]) -> DivergencePhase {
-        let numbered = (1..).map(ServerId).zip(servers);
-        let machines = numbered.map(|(id, host)| (id, (*host, config::server_ip(id))));
         DivergencePhase {
             builder,
-            machines: machines.collect(),
+            machines: (1..)
+                .map(ServerId)
+                .zip(servers)
+                .map(|(id, host)| (id, (*host, config::server_ip(id))))
+                .collect(),
             clients: 0,
         }
     }
@@ -201,8 +203,10 @@ impl DivergencePhase {
         let inspected = self.wait(|model| {
             let leader = model.servers().leader()?;
             let zxid = applied_by_leader(model)?;
-            let serving = self.machines.keys().copied();
-            let serving: Vec<ServerId> = serving
+            let serving: Vec<ServerId> = self
+                .machines
+                .keys()
+                .copied()
                 .filter(|id| model.server(*id).serves() && !model.server(*id).process.is_exiting)
                 .collect();
             let mut is_complete = serving.contains(&leader);

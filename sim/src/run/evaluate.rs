@@ -98,10 +98,12 @@ fn add_checker_evaluations(outcome: &mut Outcome, checked: &CheckerVerdict) {
 
 /// Stores the counts of the invariants, and derives from all counts what the run has not checked.
 pub fn add_evaluations(outcome: &mut Outcome, findings: &Findings) {
-    let probes = findings.probes().iter();
-    outcome
-        .probes
-        .extend(probes.map(|(name, count)| (name.to_string(), *count)));
+    outcome.probes.extend(
+        findings
+            .probes()
+            .iter()
+            .map(|(name, count)| (name.to_string(), *count)),
+    );
     let all = &mut outcome.evaluations;
     all.extend(findings.evaluations());
     if outcome.events > 0 {
@@ -128,8 +130,10 @@ fn verdict_name(property: Property) -> String {
 /// Returns the names of all properties and invariants.
 pub fn properties() -> Vec<String> {
     let invariants = Invariant::ALL.iter().map(|it| it.name().to_string());
-    let of_checker = Property::ALL.iter().copied().map(verdict_name);
-    of_checker
+    Property::ALL
+        .iter()
+        .copied()
+        .map(verdict_name)
         .chain(invariants)
         .chain(["panic".into()])
         .collect()
@@ -162,8 +166,7 @@ fn describe_transaction(history: &History, zxid: Zxid) -> Option<String> {
         TxnKind::CloseBatch(_) => format!("a batch of the close of session {:#x}", txn.session),
         TxnKind::DeleteContainer(path) => format!("the servers removed {path}"),
         TxnKind::Write | TxnKind::Rejected => {
-            let mut records = history.records.iter();
-            let request = records.rfind(|record| {
+            let request = history.records.iter().rfind(|record| {
                 matches!(record.body, Body::Invoke { session, xid, .. }
                     if (session, xid) == (txn.session, txn.xid))
             });
@@ -226,17 +229,25 @@ pub fn find_idle_client(scenario: &Scenario, history: &History) -> Option<u32> {
             _ => None,
         });
     let sessions = BTreeSet::from_iter(requests);
-    let connections = ClientConnections::of(history).all.into_iter();
-    let busy = connections.filter(|it| sessions.contains(&it.session));
+    let busy = ClientConnections::of(history)
+        .all
+        .into_iter()
+        .filter(|it| sessions.contains(&it.session));
     let addresses = BTreeSet::from_iter(busy.filter_map(|it| it.address));
-    let mut numbers = (0..).take(config::clients_of(scenario).len());
-    numbers.find(|number| !addresses.contains(&*config::client_ip(*number).to_string()))
+    (0..)
+        .take(config::clients_of(scenario).len())
+        .find(|number| !addresses.contains(&*config::client_ip(*number).to_string()))
 }
 
 fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Verdict {
     let mut records = vec![Evidence::from(&violation.reason)];
-    let indices = violation.records.iter().map(|(index, _)| *index);
-    records.extend(indices.map(|index| cite(history, index)));
+    records.extend(
+        violation
+            .records
+            .iter()
+            .map(|(index, _)| *index)
+            .map(|index| cite(history, index)),
+    );
     if !violation.state_before.is_empty() {
         let state = &violation.state_before;
         records.push(format!("state before the violation: {state}").into());

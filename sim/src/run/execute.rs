@@ -167,10 +167,10 @@ fn rejections(history: &History) -> BTreeMap<String, u64> {
             Body::Return { xid, result, .. } => {
                 let error = match result {
                     Err(error) => Some(error),
-                    Ok(Reply::Multi(results)) => {
-                        let mut errors = results.iter().filter_map(|result| result.as_ref().err());
-                        errors.find(|error| **error != ErrorCode::OK)
-                    }
+                    Ok(Reply::Multi(results)) => results
+                        .iter()
+                        .filter_map(|result| result.as_ref().err())
+                        .find(|error| **error != ErrorCode::OK),
                     Ok(_) => None,
                 };
                 let name = requests.remove(&(record.process, *xid));

@@ -41,8 +41,10 @@ impl FileFaults {
 
     /// Names of durable, complete files.
     fn finished(disk: &DiskControl, prefix: &str) -> Vec<String> {
-        let all = disk.durable_files().into_iter().map(|(name, _)| name);
-        all.filter(|name| name.starts_with(prefix) && !name.ends_with(UNFINISHED_SUFFIX))
+        disk.durable_files()
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with(prefix) && !name.ends_with(UNFINISHED_SUFFIX))
             .collect()
     }
 
@@ -231,8 +233,11 @@ impl ServerFaults for FileFaults {
     }
 
     fn has_corruption(&self, server: u16, disk: &DiskControl) -> bool {
-        let mut corruption_sites = self.corruption_sites.get(&server).into_iter().flatten();
-        corruption_sites.any(|site| site.is_present(disk.durable_bytes(&site.file).as_deref()))
+        self.corruption_sites
+            .get(&server)
+            .into_iter()
+            .flatten()
+            .any(|site| site.is_present(disk.durable_bytes(&site.file).as_deref()))
     }
 
     fn can_lose(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {

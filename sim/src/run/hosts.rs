@@ -142,8 +142,9 @@ impl WorldBuilder {
             signals: signals.clone(),
             image: None,
         };
-        let numbered = (1..).map(ServerId).zip(signals);
-        numbered
+        (1..)
+            .map(ServerId)
+            .zip(signals)
             .map(|numbered| self.server(machine(numbered)))
             .collect()
     }

@@ -255,8 +255,10 @@ mod tests {
 
     #[test]
     fn many_seeds_have_long_snapshot_transfers() {
-        let sizes = (0..300).map(|seed| generate_settings(seed).settings.sizes);
-        let long = sizes.filter(|it| it.transfer_chunks > 1).count();
+        let long = (0..300)
+            .map(|seed| generate_settings(seed).settings.sizes)
+            .filter(|it| it.transfer_chunks > 1)
+            .count();
         assert!((100..220).contains(&long), "{long} of 300");
     }
 

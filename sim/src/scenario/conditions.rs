@@ -76,9 +76,12 @@ impl Delays {
         let timing = &scenario.settings.timing;
         let far_ms = network.links.iter().map(|link| link.round_trip_ms).max();
         let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
-        let workloads = scenario.settings.workloads.iter();
         // A slow client writes only one value, and its reads must not relax any condition.
-        let workloads = workloads.filter(|it| it.kind != WorkloadKind::Slow);
+        let workloads = scenario
+            .settings
+            .workloads
+            .iter()
+            .filter(|it| it.kind != WorkloadKind::Slow);
         let value_bytes = workloads.clone().map(|it| it.value_bytes_max).max();
         let burst_bytes: u64 = workloads
             .clone()

@@ -46,8 +46,13 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
         .usual_us()
         .saturating_mul(2)
         .saturating_add(disk_us.saturating_mul(3));
-    let links = scenario.network.links.iter();
-    let far_ms = links.map(|link| link.round_trip_ms).max().unwrap_or(0);
+    let far_ms = scenario
+        .network
+        .links
+        .iter()
+        .map(|link| link.round_trip_ms)
+        .max()
+        .unwrap_or(0);
     (near_us / 1000)
         .saturating_add(far_ms)
         .max(FOLLOWER_RESPONSE_MS_MIN)
@@ -56,8 +61,15 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
 /// True if a round trip between some servers takes longer than a follower may always need.
 fn has_slow_links(scenario: &Scenario) -> bool {
     let near_ms = scenario.network.peers.usual_us() / 500;
-    let far_ms = scenario.network.links.iter().map(|it| it.round_trip_ms);
-    near_ms.max(far_ms.max().unwrap_or(0)) > FOLLOWER_RESPONSE_MS_MIN
+    near_ms.max(
+        scenario
+            .network
+            .links
+            .iter()
+            .map(|it| it.round_trip_ms)
+            .max()
+            .unwrap_or(0),
+    ) > FOLLOWER_RESPONSE_MS_MIN
 }
 
 /// The shortest session timeout with which clients can connect. Servers never grant less than a
@@ -129,8 +141,11 @@ fn adjust_memory(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if !is_set("sizes.budget_bytes") {
         let workloads = &scenario.settings.workloads;
         let has_hostile = workloads.iter().any(|it| it.kind == WorkloadKind::Hostile);
-        let needs = workloads.iter().map(|it| budget_bytes_min(it, has_hostile));
-        sizes.budget_bytes = needs.fold(sizes.budget_bytes, u64::max).min(2 * SIZE_MAX);
+        sizes.budget_bytes = workloads
+            .iter()
+            .map(|it| budget_bytes_min(it, has_hostile))
+            .fold(sizes.budget_bytes, u64::max)
+            .min(2 * SIZE_MAX);
     }
     if !is_set("sizes.watch_bytes_max") {
         let half = (sizes.budget_bytes / 2).max(256 << 10);
@@ -242,8 +257,12 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
         // Allow time for each client to finish its pause and its current step. A client waits up to
         // four session timeouts for each response.
-        let workloads = scenario.settings.workloads.iter();
-        let think_ms = workloads.map(|w| w.think_ms_max).max();
+        let think_ms = scenario
+            .settings
+            .workloads
+            .iter()
+            .map(|w| w.think_ms_max)
+            .max();
         let finish_ms = timing
             .session_timeout_ms
             .saturating_mul(8)
@@ -408,11 +427,12 @@ fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
         let may_be_active = |it: &PlannedFault| {
             it.at_ms <= ms && (it.trigger.is_some() || ms - it.at_ms < it.for_ms)
         };
-        let each = plan.iter().map(|it| match it.fault {
-            Fault::Drift { ppm, .. } if may_be_active(it) => ppm.unsigned_abs(),
-            _ => 0,
-        });
-        each.fold(0, u64::saturating_add)
+        plan.iter()
+            .map(|it| match it.fault {
+                Fault::Drift { ppm, .. } if may_be_active(it) => ppm.unsigned_abs(),
+                _ => 0,
+            })
+            .fold(0, u64::saturating_add)
     };
     plan.iter().map(|it| drift_at(it.at_ms)).max().unwrap_or(0)
 }

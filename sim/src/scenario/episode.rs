@@ -274,8 +274,13 @@ pub(crate) fn add_script(
     }
     let (triggered, timed): (Vec<_>, Vec<_>) =
         plan.into_iter().partition(|it| it.trigger.is_some());
-    let actions = scenario.settings.operator.plan.iter().map(|it| it.at_ms);
-    let fixed_ms = actions.fold(end_ms(&timed), u64::max);
+    let fixed_ms = scenario
+        .settings
+        .operator
+        .plan
+        .iter()
+        .map(|it| it.at_ms)
+        .fold(end_ms(&timed), u64::max);
     // An event may occur only when the last fixed fault ends.
     let latest_end_ms = |it: &PlannedFault| {
         let start_ms = it.at_ms.max(fixed_ms).saturating_add(it.delay_ms());
@@ -299,8 +304,13 @@ pub(crate) fn add_script(
 pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
     let mut script = Script::generate(scenario, params);
     script.end_at(scenario.phases.faults_ms);
-    let mut actions = scenario.settings.operator.plan.iter();
-    if actions.all(|it| script.action == Some(*it)) {
+    if scenario
+        .settings
+        .operator
+        .plan
+        .iter()
+        .all(|it| script.action == Some(*it))
+    {
         script.plan.sort_by_key(|planned| planned.at_ms);
         script.plan
     } else {

@@ -121,8 +121,10 @@ pub enum FileKind {
 
 impl FileKind {
     pub fn of(name: &str) -> Option<FileKind> {
-        let mut kinds = FileKind::VARIANTS.iter().copied();
-        kinds.find(|kind| name.starts_with(kind.prefix()))
+        FileKind::VARIANTS
+            .iter()
+            .copied()
+            .find(|kind| name.starts_with(kind.prefix()))
     }
 
     /// The beginning of the names of such files.
@@ -154,8 +156,11 @@ impl EventKind {
             };
             for file in files {
                 all.push(EventKind::Disk(operation, file));
-                let stages = Stage::VARIANTS.iter();
-                all.extend(stages.map(|stage| EventKind::EarlyDisk(*stage, operation, file)));
+                all.extend(
+                    Stage::VARIANTS
+                        .iter()
+                        .map(|stage| EventKind::EarlyDisk(*stage, operation, file)),
+                );
             }
         }
         all.sort_unstable();

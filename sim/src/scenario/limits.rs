@@ -202,7 +202,9 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
         );
     }
     // Values that are out of range have already been reported.
-    let clients = settings.workloads.iter();
-    let clients = clients.map(|workload| workload.clients.clamp(1, CLIENTS_MAX));
+    let clients = settings
+        .workloads
+        .iter()
+        .map(|workload| workload.clients.clamp(1, CLIENTS_MAX));
     problems.check_ranges("", &[("workloads", clients.sum(), 1, CLIENTS_MAX)]);
 }

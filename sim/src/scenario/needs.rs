@@ -360,7 +360,10 @@ fn production() -> Vec<Need> {
         within(SESSION, PRODUCTION_SESSION_MS),
         exactly(QUANTUM, PeerLinks::default().quantum_bytes),
     ];
-    let sizes = sizes_by_key().into_iter();
-    needs.extend(sizes.map(|(key, value)| exactly(&format!("sizes.{key}"), value)));
+    needs.extend(
+        sizes_by_key()
+            .into_iter()
+            .map(|(key, value)| exactly(&format!("sizes.{key}"), value)),
+    );
     needs
 }

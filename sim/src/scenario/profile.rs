@@ -998,14 +998,18 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                     faults.push(planned(full_ms, period_ms / 2, Fault::DiskFull { target }));
                 } else if rng.chance(500) {
                     // A follower that reconnects immediately is still writing its own snapshot.
-                    let times = (at_ms..at_ms + period_ms).step_by(2 * timing.tick_ms as usize);
-                    faults
-                        .extend(times.map(|ms| planned(ms, 0, Fault::BreakConnections { target })));
+                    faults.extend(
+                        (at_ms..at_ms + period_ms)
+                            .step_by(2 * timing.tick_ms as usize)
+                            .map(|ms| planned(ms, 0, Fault::BreakConnections { target })),
+                    );
                 }
                 faults
             };
-            let times = (start_ms..faults_ms).step_by(period_ms as usize);
-            times.flat_map(lag).collect()
+            (start_ms..faults_ms)
+                .step_by(period_ms as usize)
+                .flat_map(lag)
+                .collect()
         }
         Feature::Lag if scenario.cluster.voters > 1 => {
             // The leader's messages are held and retransmitted within the follower's timeout.
@@ -1021,8 +1025,11 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                     Fault::PartitionLink { a, b, direction },
                 )
             };
-            let times = (0..faults_ms).step_by(timeout_ms as usize);
-            times.take(LAG_FAULTS_MAX).map(hold).collect()
+            (0..faults_ms)
+                .step_by(timeout_ms as usize)
+                .take(LAG_FAULTS_MAX)
+                .map(hold)
+                .collect()
         }
         Feature::Absence if scenario.cluster.voters > 4 => {
             let mut voters = Vec::from_iter(members.take(scenario.cluster.voters.into()));
@@ -1041,8 +1048,8 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
         }
         Feature::DoubleFailover if scenario.cluster.voters > 2 => {
             let timeout_ms = Delays::of(scenario).leader_timeout_ms;
-            let times = (start_ms..faults_ms).step_by(20 * timeout_ms as usize);
-            times
+            (start_ms..faults_ms)
+                .step_by(20 * timeout_ms as usize)
                 .flat_map(|at_ms| fail_over_twice(at_ms, timeout_ms, rng))
                 .collect()
         }

@@ -132,12 +132,13 @@ pub(super) fn interrupt_reconfigurations(
     actions: &[PlannedAction],
 ) -> Vec<PlannedFault> {
     let rng = &mut fork(scenario.seed, "interrupted reconfigurations");
-    let reconfigurations = actions.iter().filter(|it| it.action.reconfigures());
-    let mut moments = Vec::from_iter(reconfigurations.map(|planned| {
-        // A new feature level changes no voter, so it needs no joint configuration.
-        let may_be_joint = !matches!(planned.action, Action::RaiseLevel { .. });
-        (planned.at_ms, may_be_joint)
-    }));
+    let mut moments = Vec::from_iter(actions.iter().filter(|it| it.action.reconfigures()).map(
+        |planned| {
+            // A new feature level changes no voter, so it needs no joint configuration.
+            let may_be_joint = !matches!(planned.action, Action::RaiseLevel { .. });
+            (planned.at_ms, may_be_joint)
+        },
+    ));
     // Without a warm-up, the first configuration is created during the faults.
     if scenario.phases.warmup_ms == 1 {
         moments.push((0, false));

@@ -163,8 +163,12 @@ fn members(file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled {
         return Members::default();
     }
-    let lines = file.lines.iter();
-    Members(lines.map(|(id, line)| (*id, member(line))).collect())
+    Members(
+        file.lines
+            .iter()
+            .map(|(id, line)| (*id, member(line)))
+            .collect(),
+    )
 }
 
 pub fn store_config(scenario: &Scenario) -> StoreConfig {
@@ -193,12 +197,13 @@ pub fn client_ip(number: u32) -> IpAddr {
 
 /// The servers, as clients know them.
 pub fn servers_of(scenario: &Scenario) -> Vec<Server> {
-    let all = (1..=scenario.cluster.servers()).map(ServerId);
-    all.map(|server| Server {
-        id: server.0.into(),
-        addr: SocketAddr::new(server_ip(server), CLIENT_PORT),
-    })
-    .collect()
+    (1..=scenario.cluster.servers())
+        .map(ServerId)
+        .map(|server| Server {
+            id: server.0.into(),
+            addr: SocketAddr::new(server_ip(server), CLIENT_PORT),
+        })
+        .collect()
 }
 
 /// The password authentication of one process on the quorum port. A quarter of the runs are in the

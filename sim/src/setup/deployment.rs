@@ -50,8 +50,10 @@ pub struct ServerFile {
 
 impl ServerFile {
     pub fn voters(&self) -> impl Iterator<Item = ServerId> {
-        let voters = self.lines.iter().filter(|(_, line)| !line.observes);
-        voters.map(|(id, _)| *id)
+        self.lines
+            .iter()
+            .filter(|(_, line)| !line.observes)
+            .map(|(id, _)| *id)
     }
 }
 
@@ -97,11 +99,12 @@ impl Deployment {
 
     /// A deployment whose host names start with `prefix`, and whose files list `desired`.
     pub fn named(prefix: &str, machines: u16, desired: Roster, settings: Operator) -> Deployment {
-        let hosts = (1..=machines).map(|id| (ServerId(id), format!("{prefix}{id}")));
         let mut deployment = Deployment {
             settings,
             desired,
-            hosts: hosts.collect(),
+            hosts: (1..=machines)
+                .map(|id| (ServerId(id), format!("{prefix}{id}")))
+                .collect(),
             ..Deployment::default()
         };
         for server in (1..=machines).map(ServerId) {
@@ -142,8 +145,10 @@ impl Deployment {
                 observes: member.observes,
             };
             let lines = members.0.iter().map(|(id, member)| (*id, line(member)));
-            let file = self.files.get_mut(&server);
-            let file = file.expect("every machine has a file");
+            let file = self
+                .files
+                .get_mut(&server)
+                .expect("every machine has a file");
             file.lines = lines.collect();
             // The server adds `standaloneEnabled=false` to a file with one line.
             file.standalone_enabled &= file.lines.len() != 1;

@@ -131,8 +131,11 @@ impl Segment {
 
     /// The byte ranges of the records that may be corrupted.
     pub fn corruptible(&self) -> Vec<Range<u64>> {
-        let ranges = self.heads.iter().map(|h| h.begin as u64..h.end as u64);
-        ranges.filter(|range| self.may_corrupt(range)).collect()
+        self.heads
+            .iter()
+            .map(|h| h.begin as u64..h.end as u64)
+            .filter(|range| self.may_corrupt(range))
+            .collect()
     }
 }
 

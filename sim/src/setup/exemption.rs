@@ -233,9 +233,11 @@ impl Exemptions {
     /// Records the exemptions that the generator and the workloads apply.
     pub fn grant_implied(&mut self, scenario: &Scenario) {
         use WorkloadKind::{Costly, Hostile, Logins, ReadOnly, Slow};
-        let mut workloads = scenario.settings.workloads.iter();
-        let is_unrecorded =
-            workloads.any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly | Slow));
+        let is_unrecorded = scenario
+            .settings
+            .workloads
+            .iter()
+            .any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly | Slow));
         self.grant_if(is_unrecorded, Exemption::UnrecordedClients);
         self.grant_if(needs_large_limits(scenario), Exemption::RaisedLimits);
     }

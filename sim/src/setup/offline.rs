@@ -87,8 +87,9 @@ pub async fn recover(
     id: EnsembleId,
 ) {
     let (mut store, found) = OfflineStore::open(runtime, dir, config).await;
-    let loaded = found.snapshot.map(|(_, body)| Database::load(&body));
-    let mut database = loaded
+    let mut database = found
+        .snapshot
+        .map(|(_, body)| Database::load(&body))
         .unwrap_or_else(|| Ok(Database::new()))
         .expect("the snapshot loads");
     for entry in &found.tail {

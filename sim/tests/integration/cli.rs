@@ -470,8 +470,12 @@ fn failed_write_of_the_output_is_an_error() {
     for args in [&["--help"][..], &["--scenario", &short, "--intensity", "0"]] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
         let full = fs::File::create("/dev/full").unwrap();
-        let output = command.current_dir(&dir).args(args).stdout(full).output();
-        let output = output.expect("the binary runs");
+        let output = command
+            .current_dir(&dir)
+            .args(args)
+            .stdout(full)
+            .output()
+            .expect("the binary runs");
         let text = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{args:?}: {text}");
         assert!(text.contains("standard output: No space"), "{text}");
@@ -487,10 +491,9 @@ fn replay_prints_the_log_of_the_servers_and_keeps_the_fingerprint() {
     let output = sim(&["replay", &run, "--log", "debug"]);
     let text = String::from_utf8(output.stdout).expect("standard output is UTF-8");
     assert!(text.contains("the fingerprint matches"), "{text}");
-    let recoveries = text
+    let times: Vec<f64> = text
         .lines()
-        .filter_map(|line| line.split_once("s2  INFO recovery complete"));
-    let times: Vec<f64> = recoveries
+        .filter_map(|line| line.split_once("s2  INFO recovery complete"))
         .map(|(time, _)| time.trim().parse().expect("seconds"))
         .collect();
     assert!(

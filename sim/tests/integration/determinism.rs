@@ -41,8 +41,9 @@ fn run_is_the_same_alone_and_in_parallel() {
         let runs: Vec<_> = seeds()
             .map(|seed| scope.spawn(move || run(seed, Keep::Everything)))
             .collect();
-        let ran = runs.into_iter().map(|run| run.join());
-        ran.map(|run| repeatable(run.expect("panics are caught inside")))
+        runs.into_iter()
+            .map(|run| run.join())
+            .map(|run| repeatable(run.expect("panics are caught inside")))
             .collect()
     });
     for (alone, together) in alone.iter().zip(&together) {
@@ -82,10 +83,11 @@ fn recording_does_not_change_the_run() {
 #[test]
 fn valid_runs_do_not_depend_on_the_checks() {
     let system = Gamekeeper::default();
-    let storms = (101..)
+    for mut scenario in (101..)
         .map(|seed| system.generate(seed, INTENSITY_NORMAL))
-        .filter(|it| it.settings.kind == Kind::Storm);
-    for mut scenario in storms.take(size(1, 4)) {
+        .filter(|it| it.settings.kind == Kind::Storm)
+        .take(size(1, 4))
+    {
         let seed = scenario.seed;
         scenario.phases.warmup_ms = 500;
         scenario.phases.faults_ms = size(2_000, 6_000);

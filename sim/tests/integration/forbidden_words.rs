@@ -85,9 +85,11 @@ fn simulated_crates_use_nothing_that_breaks_replay() {
         let text = fs::read_to_string(file).expect("the file is readable");
         for (number, line) in (1..).zip(text.lines()) {
             let code = line.split("//").next().unwrap_or_default();
-            let words = FORBIDDEN.iter().filter(|(word, _)| code.contains(word));
             found.extend(
-                words.map(|(word, why)| format!("{}:{number}: {word}: {why}", file.display())),
+                FORBIDDEN
+                    .iter()
+                    .filter(|(word, _)| code.contains(word))
+                    .map(|(word, why)| format!("{}:{number}: {word}: {why}", file.display())),
             );
         }
     }

@@ -355,8 +355,11 @@ fn most_storms_have_an_operator_and_every_size_occurs() {
 
 #[test]
 fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
-    let all = (0..1000).map(|seed| generate(seed, INTENSITY_NORMAL).settings);
-    let episodes = Vec::from_iter(all.filter(|it| it.kind == Kind::Episode));
+    let episodes = Vec::from_iter(
+        (0..1000)
+            .map(|seed| generate(seed, INTENSITY_NORMAL).settings)
+            .filter(|it| it.kind == Kind::Episode),
+    );
     assert!((400..500).contains(&episodes.len()));
     for episode in episodes {
         assert!(episode.workloads.iter().map(|it| it.clients).sum::<u64>() >= 24);

@@ -38,11 +38,10 @@ fn sweep(dir: &Path, flags: &[&str]) -> Command {
 /// Reads the runs of a sweep, sorted by seed, and its summary, without machine-dependent values.
 fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
     let files = gamekeeper_reports::sweep::find(&[dir]).expect("the sweep has results");
-    let results = files
+    let mut runs: Vec<SweepRun> = files
         .iter()
-        .map(|file| Results::open(file).expect("the results file is intact"));
-    let runs = results.flat_map(|results| results.expect("the sweep has started"));
-    let mut runs: Vec<SweepRun> = runs
+        .map(|file| Results::open(file).expect("the results file is intact"))
+        .flat_map(|results| results.expect("the sweep has started"))
         .map(|run| run.expect("the results file is intact"))
         .collect();
     runs.sort_by_key(|run| (run.outcome.seed, run.scenario.clone()));
@@ -135,8 +134,15 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     let whole = results(&dir.join("whole"));
     assert_eq!(whole.0.len(), RUNS);
     assert_eq!(code.code(), Some(whole.1.exit_code().into()));
-    let failures = whole.1.failures.iter().map(|f| f.count as usize);
-    assert_eq!(failures.collect::<Vec<_>>(), [SEEDS]);
+    assert_eq!(
+        whole
+            .1
+            .failures
+            .iter()
+            .map(|f| f.count as usize)
+            .collect::<Vec<_>>(),
+        [SEEDS]
+    );
 
     for shard in ["0/4", "1/4", "2/4", "3/4"] {
         let code = sweep(dir, &["--out", "shards", "--shard", shard]).status();

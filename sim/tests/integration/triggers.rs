@@ -33,8 +33,12 @@ fn fault_hits_the_peer_at_the_moment_of_its_event_and_the_trace_names_the_event(
     assert_eq!(run.outcome.verdict.name(), "valid");
     assert_eq!(run.outcome.event_counts["received NewLeader"].disturbed, 1);
     let line = |text: &str| -> TraceEvent {
-        let mut lines = run.trace.lines();
-        lines.find(|it| it.contains(text)).unwrap().parse().unwrap()
+        run.trace
+            .lines()
+            .find(|it| it.contains(text))
+            .unwrap()
+            .parse()
+            .unwrap()
     };
     let restarted = line("  kill  ").server().unwrap();
     let pause = line("  pause  ");

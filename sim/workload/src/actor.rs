@@ -325,8 +325,10 @@ impl<R: Runtime> Actor<R> {
         };
         let servers = self.servers.iter().map(|s| s.id).collect();
         self.application = Application::new(config.timeout_ms);
-        let tap = self.recorder.session_recorder(servers);
-        let tap = tap.for_application(self.application.clone());
+        let tap = self
+            .recorder
+            .session_recorder(servers)
+            .for_application(self.application.clone());
         tap.join_client(&mut self.first_process);
         self.stats.sessions += 1;
         self.session = Some(Client::open(&self.rt, config, tap));

@@ -172,10 +172,11 @@ pub fn reply(response: &Response) -> Reply {
         Response::Multi(results) => Reply::Multi(results.iter().map(sub_reply).collect()),
         Response::GetEphemerals { paths } => Reply::Paths(paths.clone()),
         Response::GetAllChildrenNumber { number } => Reply::Number(*number),
-        Response::WhoAmI(ids) => {
-            let identities = ids.iter().map(|id| seen::Identity::new(&id.scheme, &id.id));
-            Reply::Identities(identities.collect())
-        }
+        Response::WhoAmI(ids) => Reply::Identities(
+            ids.iter()
+                .map(|id| seen::Identity::new(&id.scheme, &id.id))
+                .collect(),
+        ),
     }
 }
 

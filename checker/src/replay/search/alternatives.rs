@@ -155,8 +155,9 @@ impl Search<'_, '_, '_> {
             }
             (_, _) => {
                 let mut found = Vec::new();
-                let changes = self.changes_for(item, why).into_iter();
-                changes.for_each(|change| self.replay.providers(change, Reach::Now, &mut found));
+                for change in self.changes_for(item, why) {
+                    self.replay.providers(change, Reach::Now, &mut found);
+                }
                 found
             }
         };
@@ -196,10 +197,10 @@ impl Search<'_, '_, '_> {
         {
             changes.push(Change::ChildDeleted(path));
         }
-        let earlier = changes
+        let earlier: Vec<Change> = changes
             .iter()
-            .filter_map(|&change| self.earlier_children(change));
-        let earlier: Vec<Change> = earlier.collect();
+            .filter_map(|&change| self.earlier_children(change))
+            .collect();
         changes.extend(earlier);
         changes
     }
@@ -234,8 +235,9 @@ impl Search<'_, '_, '_> {
             return found;
         };
         for &event in observation.events {
-            let causes = causes(event, observation.path).into_iter();
-            causes.for_each(|change| self.replay.providers(change, Reach::Ever, &mut found));
+            for change in causes(event, observation.path) {
+                self.replay.providers(change, Reach::Ever, &mut found);
+            }
         }
         found.sort_unstable_by_key(|&number| (self.replay.candidate(number).low, number));
         found.dedup();
@@ -280,8 +282,11 @@ impl Search<'_, '_, '_> {
     /// TTL node, which belongs to no session.
     pub(super) fn siblings(&self, number: CandidateIndex) -> &[CandidateIndex] {
         let session = self.replay.candidate(number).session;
-        let of_session = self.replay.candidates.of_session.get(session as usize);
-        of_session.map_or(&[], Vec::as_slice)
+        self.replay
+            .candidates
+            .of_session
+            .get(session as usize)
+            .map_or(&[], Vec::as_slice)
     }
 
     /// True if a candidate could have caused the unattributed change at zxid `place`. Clients

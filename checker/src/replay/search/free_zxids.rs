@@ -214,19 +214,25 @@ pub struct Window<'a> {
 }
 
 fn last_below(marks: &[&[i64]], place: i64) -> i64 {
-    let lasts = marks.iter().filter_map(|list| {
-        let end = list.partition_point(|&mark| mark < place);
-        end.checked_sub(1).map(|last| list[last])
-    });
-    lasts.max().unwrap_or(i64::MIN)
+    marks
+        .iter()
+        .filter_map(|list| {
+            let end = list.partition_point(|&mark| mark < place);
+            end.checked_sub(1).map(|last| list[last])
+        })
+        .max()
+        .unwrap_or(i64::MIN)
 }
 
 fn first_from(marks: &[&[i64]], place: i64) -> i64 {
-    let firsts = marks.iter().filter_map(|list| {
-        let begin = list.partition_point(|&mark| mark < place);
-        list.get(begin).copied()
-    });
-    firsts.min().unwrap_or(i64::MAX)
+    marks
+        .iter()
+        .filter_map(|list| {
+            let begin = list.partition_point(|&mark| mark < place);
+            list.get(begin).copied()
+        })
+        .min()
+        .unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -119,16 +119,25 @@ fn requested_ephemerals<'h>(
     paths: &mut Paths<'h>,
 ) -> FxHashMap<SessionIndex, Vec<Aspect>> {
     let mut requested: FxHashMap<SessionIndex, Vec<Aspect>> = FxHashMap::default();
-    let requests = prepared.requests.iter();
-    for request in requests.filter(|request| creates_ephemeral(request.op)) {
+    for request in prepared
+        .requests
+        .iter()
+        .filter(|request| creates_ephemeral(request.op))
+    {
         aspects(
             request.op,
             paths,
             requested.entry(request.session).or_default(),
         );
     }
-    let given = prepared.history.header.start.nodes().iter();
-    for node in given.filter(|node| node.stat.ephemeral_owner != 0) {
+    for node in prepared
+        .history
+        .header
+        .start
+        .nodes()
+        .iter()
+        .filter(|node| node.stat.ephemeral_owner != 0)
+    {
         let owner = prepared.index_of_session(node.stat.ephemeral_owner);
         let aspect = node_state(paths.id(&node.path));
         requested.entry(owner).or_default().push(aspect);

@@ -46,12 +46,14 @@ impl Search<'_, '_, '_> {
         if !self.replay.candidate(number).is_end() {
             return false;
         }
-        let sent = self.siblings(number).iter();
-        let sent = sent.map(|&sent| self.replay.candidate(sent));
-        let sent = sent.filter(|sent| {
-            let free = sent.request.is_some() && sent.assigned.is_none();
-            free && sent.low < place && place <= sent.high
-        });
+        let sent = self
+            .siblings(number)
+            .iter()
+            .map(|&sent| self.replay.candidate(sent))
+            .filter(|sent| {
+                let free = sent.request.is_some() && sent.assigned.is_none();
+                free && sent.low < place && place <= sent.high
+            });
         let window = Window {
             low: sent.clone().map(|sent| sent.low).min().unwrap_or(place),
             high: place,

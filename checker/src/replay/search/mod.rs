@@ -237,8 +237,13 @@ impl Search<'_, '_, '_> {
         } else {
             self.attempt.pruned = true;
         }
-        let furthest = self.attempt.furthest.as_ref();
-        if rest.is_empty() && furthest.is_none_or(|(known, _)| *known < at) {
+        if rest.is_empty()
+            && self
+                .attempt
+                .furthest
+                .as_ref()
+                .is_none_or(|(known, _)| *known < at)
+        {
             let violation = violated_property::of_mismatch(self.replay, place, item, &why);
             self.attempt.furthest = Some((at, violation));
         }
@@ -291,8 +296,11 @@ impl Search<'_, '_, '_> {
     /// Builds the unknown verdict after the last attempt, stating what is indeterminate and where
     /// the search got stuck.
     fn unknown_verdict(&mut self) -> Verdict {
-        let unacked = self.replay.candidates.list.iter();
-        let unacked = unacked
+        let unacked = self
+            .replay
+            .candidates
+            .list
+            .iter()
             .filter(|candidate| candidate.request.is_some())
             .count();
         let what = match unacked {

@@ -25,8 +25,11 @@ pub fn depends_on<'h>(op: &'h Op, paths: &mut Paths<'h>, needed: &mut Vec<Aspect
         return ops.iter().for_each(|op| depends_on(op, paths, needed));
     }
     let Some(path) = op.path() else { return };
-    let guards = quota_guards(path).into_iter();
-    needed.extend(guards.map(|guard| node_state(paths.id_of(&guard))));
+    needed.extend(
+        quota_guards(path)
+            .into_iter()
+            .map(|guard| node_state(paths.id_of(&guard))),
+    );
     let path = paths.id(path);
     let parent = paths.parent(path);
     match op {
@@ -182,10 +185,10 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
 /// `quota_guards` returns for it.
 fn access_changes(path: PathId, paths: &Paths<'_>) -> impl Iterator<Item = Change> {
     let changes = [Change::AclChanged, Change::Deleted, Change::Created];
-    let nodes = [path, paths.parent(path)]
+    [path, paths.parent(path)]
         .into_iter()
-        .chain(guards_of(path, paths));
-    nodes.flat_map(move |path| changes.map(|change| change(path)))
+        .chain(guards_of(path, paths))
+        .flat_map(move |path| changes.map(|change| change(path)))
 }
 
 /// Returns the [`quota_guards`] of `path`, omitting those that do not occur in the history.

@@ -71,8 +71,11 @@ pub fn narrow<'h>(
                 see(prepared.index_of_session(stat.ephemeral_owner), true);
             }
             Some(Err(ErrorCode::NO_NODE)) => {
-                let each = ephemerals.get(&request.path).filter(|each| is_gone(each));
-                each.into_iter().for_each(|each| see(each.session, false));
+                if let Some(each) = ephemerals.get(&request.path)
+                    && is_gone(each)
+                {
+                    see(each.session, false);
+                }
             }
             Some(_) | None => {}
         }
@@ -124,11 +127,16 @@ fn ephemerals<'h>(
     found.retain(|&path, _| {
         !others.contains(&path) && unacked_creators(prepared, paths, candidates, path).is_empty()
     });
-    let listed = listed_unacked(prepared, paths, candidates).into_iter();
-    found.extend(listed.filter(|(path, _)| !acked.contains(path)));
+    found.extend(
+        listed_unacked(prepared, paths, candidates)
+            .into_iter()
+            .filter(|(path, _)| !acked.contains(path)),
+    );
     for (&path, one) in &mut found {
-        let deletes = unacked(Change::Deleted(path)).map(|each| each.low + 1);
-        one.until = deletes.min().unwrap_or(i64::MAX);
+        one.until = unacked(Change::Deleted(path))
+            .map(|each| each.low + 1)
+            .min()
+            .unwrap_or(i64::MAX);
     }
     for (path, zxid) in deletes {
         if let Some(one) = found.get_mut(&path) {
@@ -195,8 +203,11 @@ fn unacked_creators<'p, 'h>(
     path: PathId,
 ) -> Vec<&'p Request<'h>> {
     let requests = |change| {
-        let numbers = candidates.providing.get(&change).into_iter().flatten();
-        numbers
+        candidates
+            .providing
+            .get(&change)
+            .into_iter()
+            .flatten()
             .filter_map(|&number| Some(prepared.request(candidates.list[number as usize].request?)))
     };
     let siblings = requests(Change::ChildCreated(paths.parent(path)));

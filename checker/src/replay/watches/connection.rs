@@ -113,8 +113,9 @@ impl<'h> Connection<'h> {
     /// Looks for a watch of this `kind` on `path` that is certainly still registered at `zxid`, so
     /// that the server must find it. Returns the record that registered the watch.
     pub fn registered_by(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
-        let scopes = Scope::removed_by(kind).iter();
-        let mut registered = scopes.filter_map(|&scope| Some((scope, self.at((scope, path))?)));
+        let mut registered = Scope::removed_by(kind)
+            .iter()
+            .filter_map(|&scope| Some((scope, self.at((scope, path))?)));
         // A one-shot watch may have fired without a notification, if the client lacks read
         // permission on the node.
         let has_fired = |each: &Registration| each.next().is_some_and(|next| next.zxid <= zxid);
@@ -143,17 +144,20 @@ impl<'h> Connection<'h> {
     /// replaced them. This applies only to servers that keep one watch mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
         if !self.sends_zxids {
-            let others = scope.displaces().iter();
-            others.for_each(|&other| self.make_uncertain((other, path)));
+            for &other in scope.displaces() {
+                self.make_uncertain((other, path));
+            }
         }
     }
 
     /// Returns the first watch whose notification must have arrived by `zxid`. Watches that were
     /// registered by setWatches count only if `after_set_watches` is set.
     pub fn overdue(&self, zxid: i64, after_set_watches: bool) -> Option<WatchKey<'h>> {
-        let due = self.due.iter().take_while(|(due, _)| *due <= zxid);
-        let mut keys = due.map(|&(_, key)| key);
-        keys.find(|key| after_set_watches || !self.registered[key].origin.by_set_watches)
+        self.due
+            .iter()
+            .take_while(|(due, _)| *due <= zxid)
+            .map(|&(_, key)| key)
+            .find(|key| after_set_watches || !self.registered[key].origin.by_set_watches)
     }
 
     /// Handles a reply at `zxid`, which implies that all notifications up to that zxid have

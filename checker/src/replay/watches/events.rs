@@ -27,10 +27,12 @@ pub fn watch_paths(replay: &mut Replay<'_, '_>) {
                 persistent,
                 ..
             }) => {
-                let lists = [data, exist, child].into_iter().flatten();
-                lists.for_each(|path| watch(replay, path, WatchMode::Persistent));
-                let persistent = persistent.iter();
-                persistent.for_each(|(path, mode)| watch(replay, path, *mode));
+                for path in [data, exist, child].into_iter().flatten() {
+                    watch(replay, path, WatchMode::Persistent);
+                }
+                for (path, mode) in persistent {
+                    watch(replay, path, *mode);
+                }
             }
             _ => {}
         }
@@ -63,15 +65,18 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
     let mut triggers = Vec::new();
     for path in paths {
         let readable = !tree.was_ever_restricted(path) && !replay.could_have_acl(path);
-        let events = tree.events(path).iter();
-        let seen = events.filter(|event| scope.fires(event.event));
-        triggers.extend(seen.map(|event| Trigger {
-            zxid: event.zxid,
-            event: event.event,
-            path,
-            acl: Some(event.acl),
-            must: readable && replay.certainly_fired(event.zxid, event.event, path),
-        }));
+        triggers.extend(
+            tree.events(path)
+                .iter()
+                .filter(|event| scope.fires(event.event))
+                .map(|event| Trigger {
+                    zxid: event.zxid,
+                    event: event.event,
+                    path,
+                    acl: Some(event.acl),
+                    must: readable && replay.certainly_fired(event.zxid, event.event, path),
+                }),
+        );
     }
     triggers.sort_by_key(|trigger| (trigger.zxid, trigger.path));
     Triggers::new(triggers)
@@ -96,9 +101,10 @@ pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
     let path = replay.tree.paths.find(path);
     path.is_some_and(|path| {
         let closed = replay.tree.was_ever_restricted(path) || replay.could_have_acl(path);
-        let mut events = events.into_iter();
         closed && replay.prepared.is_gamekeeper()
-            || events.any(|event| replay.could_have_fired(event, path))
+            || events
+                .into_iter()
+                .any(|event| replay.could_have_fired(event, path))
     })
 }
 
@@ -135,8 +141,10 @@ pub fn missed(
         Scope::Child => EventType::NodeChildrenChanged,
         _ => EventType::NodeDataChanged,
     };
-    let mut changes = past.iter().rev();
-    let last = changes.find(|event| event.event == change || event.event == EventType::NodeCreated);
+    let last = past
+        .iter()
+        .rev()
+        .find(|event| event.event == change || event.event == EventType::NodeCreated);
     last.is_some_and(|last| last.zxid > relative)
         .then_some(change)
 }

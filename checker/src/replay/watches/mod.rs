@@ -84,9 +84,12 @@ fn sent_last(prepared: &PreparedHistory<'_>) -> Vec<(i64, RequestIndex)> {
     if !prepared.history.records.iter().any(lacks_zxid) {
         return sent;
     }
-    let requests = (0..).zip(&prepared.requests);
-    let transactions = requests.filter(|(_, request)| request.role == Role::Transaction);
-    sent.extend(transactions.map(|(number, request)| (request.zxid, number)));
+    sent.extend(
+        (0..)
+            .zip(&prepared.requests)
+            .filter(|(_, request)| request.role == Role::Transaction)
+            .map(|(number, request)| (request.zxid, number)),
+    );
     sent.sort_unstable();
     let call = |number: RequestIndex| prepared.request(number).call;
     let mut latest = 0;
@@ -177,8 +180,9 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 // Reconfigurations are not recorded in the history.
                 Body::Notify { path, .. } if **path == *CONFIG => {
                     let connection = self.connections.entry(process).or_default();
-                    let all = Scope::ALL.into_iter();
-                    all.for_each(|scope| connection.make_uncertain((scope, path)));
+                    for scope in Scope::ALL {
+                        connection.make_uncertain((scope, path));
+                    }
                 }
                 Body::Notify { zxid, event, path } => {
                     self.notified(index, process, *zxid, *event, path)?;
@@ -248,8 +252,9 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 connection.remove_watches(path, *watches);
             }
             (Op::RemoveWatches { .. }, None) => {
-                let all = Scope::ALL.into_iter();
-                all.for_each(|scope| connection.make_uncertain((scope, path)));
+                for scope in Scope::ALL {
+                    connection.make_uncertain((scope, path));
+                }
             }
             (op, reply) => match registers(op, reply) {
                 Some((scope, node)) if certain => {
@@ -301,8 +306,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
 
     fn register(&mut self, process: u32, key: WatchKey<'h>, origin: Origin) {
         let order = self.order;
-        let triggers = self.triggers.entry(key);
-        let triggers = triggers.or_insert_with(|| {
+        let triggers = self.triggers.entry(key).or_insert_with(|| {
             let triggers = order.map(|replay| events::triggers(replay, key));
             Rc::new(triggers.unwrap_or_default())
         });
@@ -338,8 +342,9 @@ impl<'c, 'h> Watcher<'c, 'h> {
         how: &str,
     ) -> Box<Violation> {
         let registration = self.connections[&process].at(key);
-        let due = registration.and_then(|each| Some((each.origin.record, *each.due()?)));
-        let (record, trigger) = due.expect("an overdue watch has a due event");
+        let (record, trigger) = registration
+            .and_then(|each| Some((each.origin.record, *each.due()?)))
+            .expect("an overdue watch has a due event");
         let path = self
             .order
             .map_or("", |order| order.tree.paths.name(trigger.path));
@@ -379,14 +384,17 @@ impl<'c, 'h> Watcher<'c, 'h> {
         path: &str,
     ) -> Option<u32> {
         let after = records.iter().max().map_or(0, |&index| index + 1);
-        let later = (after..).zip(&self.prepared.history.records[after as usize..]);
-        let own = later.filter(|(_, record)| record.process == process);
-        let mut own = own.take_while(|(_, record)| !ends_connection(&record.body));
-        let node = own.find(|(_, record)| {
-            matches!(&record.body, Body::Notify { zxid, event, path: at }
-                if (*event, &**at) == (trigger.event, path) && (*zxid <= 0 || *zxid == trigger.zxid))
-        });
-        node.map(|(index, _)| index)
+        let is_notification = |body: &Body| {
+            matches!(body, Body::Notify { zxid, event, path: at }
+                if (*event, &**at) == (trigger.event, path)
+                    && (*zxid <= 0 || *zxid == trigger.zxid))
+        };
+        (after..)
+            .zip(&self.prepared.history.records[after as usize..])
+            .filter(|(_, record)| record.process == process)
+            .take_while(|(_, record)| !ends_connection(&record.body))
+            .find(|(_, record)| is_notification(&record.body))
+            .map(|(index, _)| index)
     }
 
     fn violation(&self, property: Property, indices: &[u32], reason: String) -> Box<Violation> {

@@ -230,8 +230,9 @@ impl<'h> Watcher<'_, 'h> {
             let reports = format!("the watch on {} reports {event} of {path}", key.1);
             let (property, reason) = match registration.why_unexpected(notified) {
                 _ if key.0.is_one_shot() => {
-                    let next = registration.next();
-                    let next = next.map_or("another event", |next| next.event.name());
+                    let next = registration
+                        .next()
+                        .map_or("another event", |next| next.event.name());
                     let reason = format!("the watch on {path} reported {event}, expected {next}");
                     (Property::WatchNotSpurious, reason)
                 }
@@ -294,8 +295,11 @@ impl<'h> Watcher<'_, 'h> {
         };
         let is_denied = |acl| order.tree.acls.access(acl, READ, identities) == Access::No;
         // A multi that deletes and recreates a node can cause one event under several ACLs.
-        let events = order.tree.events(of.path).iter();
-        let mut causes = events.filter(|it| (it.zxid, it.event) == (of.zxid, of.event));
+        let mut causes = order
+            .tree
+            .events(of.path)
+            .iter()
+            .filter(|it| (it.zxid, it.event) == (of.zxid, of.event));
         let is_restricted = of
             .acl
             .is_some_and(|acl| !order.tree.acls.world_readable(acl));

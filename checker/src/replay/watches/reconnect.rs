@@ -88,14 +88,16 @@ impl<'h> Watcher<'_, 'h> {
             keys_seeing(event, path)
                 .any(|(scope, at)| at == &**watched && Scope::of(*mode).contains(&scope))
         };
-        let mut pending = self.connections[&process].set_watches_pending.iter();
-        pending.any(|&sent| {
-            matches!(
-                &self.prepared.history.records[sent as usize].body,
-                Body::Session(SessionEvent::SetWatches { relative_zxid, persistent, .. })
-                    if zxid > *relative_zxid && persistent.iter().any(reports)
-            )
-        })
+        self.connections[&process]
+            .set_watches_pending
+            .iter()
+            .any(|&sent| {
+                matches!(
+                    &self.prepared.history.records[sent as usize].body,
+                    Body::Session(SessionEvent::SetWatches { relative_zxid, persistent, .. })
+                        if zxid > *relative_zxid && persistent.iter().any(reports)
+                )
+            })
     }
 
     /// Handles the reply to a setWatches at `zxid`: notifications of missed changes must have come
@@ -151,8 +153,9 @@ impl<'h> Watcher<'_, 'h> {
         let connection = self.connections.entry(process).or_default();
         let mut notified = std::mem::take(&mut connection.during_set_watches);
         let is_notified = |(event, path): &&(EventType, &str)| {
-            let mut notified = notified.iter();
-            notified.any(|seen| seen.event == *event && seen.path == *path)
+            notified
+                .iter()
+                .any(|seen| seen.event == *event && seen.path == *path)
         };
         if let Some((event, path)) = due.iter().find(|due| !is_notified(due)) {
             let reason = format!(
@@ -178,8 +181,10 @@ impl<'h> Watcher<'_, 'h> {
         // The remaining notifications violate P12, unless another setWatches is still in flight and
         // may explain them.
         let is_known = self.order.is_some() || connection.beginning_recorded;
-        let mut left = notified.iter();
-        match left.find_map(|left| Some((left.event, left.path, left.unexplained?))) {
+        match notified
+            .iter()
+            .find_map(|left| Some((left.event, left.path, left.unexplained?)))
+        {
             Some((event, path, record))
                 if connection.set_watches_pending.is_empty() && is_known =>
             {

@@ -93,10 +93,11 @@ impl Scope {
 
 /// The watches that an event on a path fires, if they are registered.
 pub fn keys_seeing(event: EventType, path: &str) -> impl Iterator<Item = WatchKey<'_>> {
-    let here = [Scope::Data, Scope::Child, Scope::Node, Scope::List].into_iter();
-    let here = here.map(move |scope| (scope, path));
-    let all = here.chain(upwards(path).map(|path| (Scope::Below, path)));
-    all.filter(move |(scope, _)| scope.fires(event))
+    [Scope::Data, Scope::Child, Scope::Node, Scope::List]
+        .into_iter()
+        .map(move |scope| (scope, path))
+        .chain(upwards(path).map(|path| (Scope::Below, path)))
+        .filter(move |(scope, _)| scope.fires(event))
 }
 
 /// A path and every path above it.
@@ -325,8 +326,13 @@ impl Registration {
         }
         let mut of: Vec<Trigger> = Vec::new();
         for cursor in &next {
-            let of_it = cursor.notified.iter().map(|&at| self.triggers.list[at]);
-            of.extend(of_it.filter(|trigger| notified.of(trigger)));
+            of.extend(
+                cursor
+                    .notified
+                    .iter()
+                    .map(|&at| self.triggers.list[at])
+                    .filter(|trigger| notified.of(trigger)),
+            );
         }
         of.dedup();
         match (next.is_empty(), unseen) {
@@ -334,8 +340,12 @@ impl Registration {
             (true, true) => return Some(Vec::new()),
             (false, true) => {
                 of.clear();
-                let stay = self.cursors.iter().filter(|stay| !next.contains(stay));
-                let stay: Vec<Cursor> = stay.cloned().collect();
+                let stay: Vec<Cursor> = self
+                    .cursors
+                    .iter()
+                    .filter(|stay| !next.contains(stay))
+                    .cloned()
+                    .collect();
                 next.extend(stay);
             }
             (false, false) => {}
@@ -372,8 +382,10 @@ impl Registration {
         let of = |trigger: &Trigger| notified.of(trigger);
         let triggers = &self.triggers.list;
         let due = self.triggers.due(cursor).map(|due| due.zxid);
-        let later = triggers[cursor.at..].iter().enumerate();
-        let mut later = later.filter(|(at, _)| !cursor.notified.contains(&(cursor.at + at)));
+        let mut later = triggers[cursor.at..]
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| !cursor.notified.contains(&(cursor.at + at)));
         match (later.any(|(_, trigger)| of(trigger)), due) {
             (true, Some(due)) => Unexpected::Skipped(due),
             (true, None) | (false, _) if triggers.iter().any(of) => Unexpected::Repeated,

@@ -189,9 +189,8 @@ pub const RECONNECT_MUTATORS: [(Property, &str, Mutator); 1] = [(
 pub fn runs() -> Vec<(PathBuf, History)> {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runs");
     let directory = std::env::var_os("RUNS").map_or(kept, PathBuf::from);
-    let entries = std::fs::read_dir(&directory)
-        .unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
-    let mut files: Vec<PathBuf> = entries
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&directory)
+        .unwrap_or_else(|error| panic!("{}: {error}", directory.display()))
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
         .map(|path| {
             if path.is_dir() {
@@ -326,9 +325,15 @@ impl<'h> Run<'h> {
             if request.is_write() {
                 run.writes.insert(request.zxid, number);
             } else if request.result.is_none() {
-                let writes = request.op.parts().iter().filter(|op| op.is_transaction());
-                run.ambiguous
-                    .extend(writes.filter_map(Op::path).map(|path| &**path));
+                run.ambiguous.extend(
+                    request
+                        .op
+                        .parts()
+                        .iter()
+                        .filter(|op| op.is_transaction())
+                        .filter_map(Op::path)
+                        .map(|path| &**path),
+                );
             }
         }
         run.sessions.remove(&0);
@@ -357,12 +362,13 @@ impl<'h> Run<'h> {
 
     /// The greatest zxid that a session had seen before its request at `index`.
     pub fn position(&self, session: i64, index: usize) -> i64 {
-        let before = self.sessions[&session][..index]
+        self.sessions[&session][..index]
             .iter()
-            .map(|&number| &self.requests[number]);
-        let placed =
-            before.filter(|request| request.is_write() || request.is_read() || request.is_sync());
-        placed.map(|request| request.zxid).max().unwrap_or(0)
+            .map(|&number| &self.requests[number])
+            .filter(|request| request.is_write() || request.is_read() || request.is_sync())
+            .map(|request| request.zxid)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Other sessions' reads of the same path at the same zxid.

@@ -113,10 +113,12 @@ pub fn back_in_time(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     // The new zxid must not precede the session's last write, because that would violate P4.
     targets.retain(|(read, zxid)| {
         let list = &run.sessions[&read.session];
-        let mut before = list.iter().map(|&number| &run.requests[number]);
-        !before.any(|request| {
-            request.is_write() && request.invoke < read.invoke && request.zxid > *zxid
-        })
+        !list
+            .iter()
+            .map(|&number| &run.requests[number])
+            .any(|request| {
+                request.is_write() && request.invoke < read.invoke && request.zxid > *zxid
+            })
     });
     let (read, zxid) = rng.pick(&targets)?;
     Some(run.with_reply(read, zxid, read.result?))
@@ -127,13 +129,17 @@ pub fn seen_too_early(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut targets = Vec::new();
     for &number in run.writes.values() {
         let write = &run.requests[number];
-        let readers = run.requests.iter().filter(|read| {
-            read.is_read()
-                && read.process != write.process
-                && read.zxid >= write.zxid
-                && read.call <= write.ret
-        });
-        let Some(reader) = readers.min_by_key(|read| read.ret) else {
+        let Some(reader) = run
+            .requests
+            .iter()
+            .filter(|read| {
+                read.is_read()
+                    && read.process != write.process
+                    && read.zxid >= write.zxid
+                    && read.call <= write.ret
+            })
+            .min_by_key(|read| read.ret)
+        else {
             continue;
         };
         let mut later = run
@@ -205,8 +211,10 @@ pub fn duplicate_zxid(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
         let last_seen = run
             .requests
             .iter()
-            .filter(|request| request.session == second.session && request.invoke < second.invoke);
-        let last_seen = last_seen.map(|request| request.zxid).max().unwrap_or(0);
+            .filter(|request| request.session == second.session && request.invoke < second.invoke)
+            .map(|request| request.zxid)
+            .max()
+            .unwrap_or(0);
         let rejected = second.result.is_some_and(Result::is_err);
         if first.session != second.session && together && rejected && last_seen < first.zxid {
             targets.push((first, second));

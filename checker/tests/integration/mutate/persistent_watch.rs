@@ -77,8 +77,10 @@ fn notified_with_parent_flag<'h>(run: &Run<'h>) -> Vec<(Notified<'h>, bool)> {
 }
 
 fn notified<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
-    let all = notified_with_parent_flag(run).into_iter();
-    all.map(|(notified, _)| notified).collect()
+    notified_with_parent_flag(run)
+        .into_iter()
+        .map(|(notified, _)| notified)
+        .collect()
 }
 
 /// P10: a notification comes after the next reply that shows the change.

@@ -28,10 +28,12 @@ fn notified<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     for (at, Record { process, body, .. }) in history.records.iter().enumerate() {
         match body {
             Body::Return { .. } => {
-                let watching = replies
-                    .get(&at)
-                    .filter(|request| request.is_read() && watches(request.op));
-                waiting.extend(watching.map(|request| ((*process, request.path()), at)));
+                waiting.extend(
+                    replies
+                        .get(&at)
+                        .filter(|request| request.is_read() && watches(request.op))
+                        .map(|request| ((*process, request.path()), at)),
+                );
             }
             Body::Session(_) => waiting.retain(|(other, _), _| other != process),
             Body::Notify { zxid, event, path } => {
@@ -65,9 +67,13 @@ pub fn watches(op: &Op) -> bool {
 
 /// Returns the response that immediately follows a notification, if it shows the notified change.
 pub fn next_reply(run: &Run<'_>, notified: &Notified<'_>) -> Option<usize> {
-    let later = run.history.records.iter().enumerate().skip(notified.at + 1);
-    let mut own = later.filter(|(_, record)| record.process == notified.process);
-    let (at, _) = own.next()?;
+    let (at, _) = run
+        .history
+        .records
+        .iter()
+        .enumerate()
+        .skip(notified.at + 1)
+        .find(|(_, record)| record.process == notified.process)?;
     let reply = run.requests.iter().find(|request| request.done == at)?;
     let counts = reply.is_read() || reply.is_write() && !matches!(reply.op, Op::Close);
     (counts && reply.zxid >= notified.zxid).then_some(at)

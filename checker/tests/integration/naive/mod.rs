@@ -97,10 +97,11 @@ fn candidates(requests: &[Invocation<'_>]) -> Vec<Candidate> {
         .filter(|&number| unacked(&requests[number]))
         .map(Candidate::Indeterminate)
         .collect();
-    let owners = requests
+    let owners: BTreeSet<i64> = requests
         .iter()
-        .filter(|request| makes_ephemeral(request.op));
-    let owners: BTreeSet<i64> = owners.map(|request| request.session).collect();
+        .filter(|request| makes_ephemeral(request.op))
+        .map(|request| request.session)
+        .collect();
     candidates.extend(owners.into_iter().map(Candidate::End));
     candidates
 }
@@ -215,28 +216,29 @@ impl Naive<'_> {
                 .position(|request| std::ptr::eq(request, wanted))
                 .expect("the request is in the history")
         };
-        let syncs = self
-            .reads()
-            .filter(|read| matches!(read.op, Op::Sync { .. }));
-        syncs.into_iter().all(|sync| {
-            let later = |read: &&Invocation<'_>| {
-                read.session == sync.session
-                    && position(read) > position(sync)
-                    && !matches!(read.op, Op::Sync { .. })
-            };
-            let before = |write: &&Invocation<'_>| write.ret.is_some_and(|ret| ret < sync.call);
-            self.reads().filter(later).all(|read| {
-                self.transactions()
-                    .filter(before)
-                    .all(|write| write.zxid <= read.zxid)
+        self.reads()
+            .filter(|read| matches!(read.op, Op::Sync { .. }))
+            .into_iter()
+            .all(|sync| {
+                let later = |read: &&Invocation<'_>| {
+                    read.session == sync.session
+                        && position(read) > position(sync)
+                        && !matches!(read.op, Op::Sync { .. })
+                };
+                let before = |write: &&Invocation<'_>| write.ret.is_some_and(|ret| ret < sync.call);
+                self.reads().filter(later).all(|read| {
+                    self.transactions()
+                        .filter(before)
+                        .all(|write| write.zxid <= read.zxid)
+                })
             })
-        })
     }
 
     /// Checks R1: every read with a zxid in `from..=to` returns the response that `state` gives.
     fn reads_hold(&self, state: &State, from: i64, to: i64) -> bool {
-        let mut here = self.reads().filter(|read| (from..=to).contains(&read.zxid));
-        here.all(|read| same(&model::read(state, read.op), read))
+        self.reads()
+            .filter(|read| (from..=to).contains(&read.zxid))
+            .all(|read| same(&model::read(state, read.op), read))
     }
 
     fn search(&self, index: usize, state: &State, placed: &Placed) -> bool {
@@ -301,25 +303,26 @@ impl Naive<'_> {
             return false;
         }
         let call = self.requests.get(number).map_or(0, |request| request.call);
-        let completed = self
+        let fits = self
             .requests
             .iter()
             .enumerate()
-            .filter(|(_, request)| request.reply.is_some());
-        let fits = completed.into_iter().all(|(other, request)| {
-            let own = request.session == session;
-            let write = request.op.is_transaction();
-            // Requests that had returned before this one was called come before it.
-            let real_time = request.ret >= Some(call) || request.zxid < zxid;
-            let session_order = match candidate {
-                _ if !own => true,
-                Candidate::End(_) if *request.op == Op::Close => zxid < request.zxid,
-                Candidate::End(_) => !write || request.zxid < zxid,
-                Candidate::Indeterminate(_) if other < number => request.zxid < zxid,
-                Candidate::Indeterminate(_) => !write || zxid < request.zxid,
-            };
-            real_time && session_order
-        });
+            .filter(|(_, request)| request.reply.is_some())
+            .into_iter()
+            .all(|(other, request)| {
+                let own = request.session == session;
+                let write = request.op.is_transaction();
+                // Requests that had returned before this one was called come before it.
+                let real_time = request.ret >= Some(call) || request.zxid < zxid;
+                let session_order = match candidate {
+                    _ if !own => true,
+                    Candidate::End(_) if *request.op == Op::Close => zxid < request.zxid,
+                    Candidate::End(_) => !write || request.zxid < zxid,
+                    Candidate::Indeterminate(_) if other < number => request.zxid < zxid,
+                    Candidate::Indeterminate(_) => !write || zxid < request.zxid,
+                };
+                real_time && session_order
+            });
         let later_sibling = |&other: &Candidate| match other {
             Candidate::Indeterminate(other) => {
                 other > number && self.requests[other].session == session

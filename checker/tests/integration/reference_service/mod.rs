@@ -427,8 +427,12 @@ impl ReferenceService {
         if self.workload.losses > 0 {
             return;
         }
-        let positions = self.clients.iter().map(|client| client.position);
-        let oldest = positions.min().unwrap_or(0);
+        let oldest = self
+            .clients
+            .iter()
+            .map(|client| client.position)
+            .min()
+            .unwrap_or(0);
         for applied in &mut self.log[self.trees_from..oldest] {
             applied.tree = Rc::default();
         }

@@ -26,8 +26,11 @@ pub struct Wanted {
 
 fn upwards(path: &str) -> Vec<String> {
     let mut all = vec!["/".to_string()];
-    let slashes = path.match_indices('/').skip(1);
-    all.extend(slashes.map(|(at, _)| path[..at].to_string()));
+    all.extend(
+        path.match_indices('/')
+            .skip(1)
+            .map(|(at, _)| path[..at].to_string()),
+    );
     all.push(path.to_string());
     all
 }
@@ -36,8 +39,10 @@ impl Registered {
     /// True if one of these watches fires on the event.
     pub fn sees(&self, event: EventType, path: &str) -> bool {
         let node = || {
-            let mut above = upwards(path).into_iter();
-            self.data.contains(path) || above.any(|path| self.recursive.contains(&path))
+            self.data.contains(path)
+                || upwards(path)
+                    .into_iter()
+                    .any(|path| self.recursive.contains(&path))
         };
         match event {
             EventType::NodeCreated | EventType::NodeDataChanged => node(),
@@ -158,10 +163,14 @@ impl Client {
 impl super::ReferenceService {
     /// Returns all watch events so far, in zxid order.
     pub fn events(&self) -> Vec<(i64, EventType, String)> {
-        let all = self.log.iter().flat_map(|applied| {
-            let fired = applied.events.iter();
-            fired.map(|(event, path, _)| (applied.zxid, *event, path.clone()))
-        });
-        all.collect()
+        self.log
+            .iter()
+            .flat_map(|applied| {
+                applied
+                    .events
+                    .iter()
+                    .map(|(event, path, _)| (applied.zxid, *event, path.clone()))
+            })
+            .collect()
     }
 }

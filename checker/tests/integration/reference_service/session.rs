@@ -59,11 +59,12 @@ impl ReferenceService {
         me.persistent = Default::default();
         let pending: Vec<Pending> = me.pending.drain(..).collect();
         // Writes that no server has processed yet may still be in flight to the leader, in order.
-        let in_flight = pending
-            .iter()
-            .filter(|pending| !pending.completed && pending.op.is_transaction());
-        me.unacked_writes
-            .extend(in_flight.map(|pending| (pending.xid, pending.op.clone())));
+        me.unacked_writes.extend(
+            pending
+                .iter()
+                .filter(|pending| !pending.completed && pending.op.is_transaction())
+                .map(|pending| (pending.xid, pending.op.clone())),
+        );
         let reach = self.rng.below(me.unacked_writes.len() + 1);
         me.unacked_writes.truncate(reach);
         for pending in pending {

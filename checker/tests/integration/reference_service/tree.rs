@@ -42,8 +42,8 @@ impl ReferenceService {
         let stat = shown(node);
         let names = || {
             let prefix = format!("{}/", path.trim_end_matches('/'));
-            let below = tree.keys().filter_map(|key| key.strip_prefix(&prefix));
-            below
+            tree.keys()
+                .filter_map(|key| key.strip_prefix(&prefix))
                 .filter(|name| !name.is_empty() && !name.contains('/'))
                 .map(Path::from)
                 .collect::<Vec<_>>()

@@ -147,12 +147,17 @@ fn other_stat(stat: &mut Stat, rng: &mut Rng) {
 fn other_time(history: &mut History, at: usize, rng: &mut Rng) {
     let process = history.records[at].process;
     let own = |records: &[Record]| -> Vec<u64> {
-        let own = records.iter().filter(|record| record.process == process);
-        own.map(|record| record.time).collect()
+        records
+            .iter()
+            .filter(|record| record.process == process)
+            .map(|record| record.time)
+            .collect()
     };
     let low = own(&history.records[..at]).last().copied().unwrap_or(0);
-    let high = own(&history.records[at + 1..]).first().copied();
-    let high = high.unwrap_or(history.records[at].time + 3);
+    let high = own(&history.records[at + 1..])
+        .first()
+        .copied()
+        .unwrap_or(history.records[at].time + 3);
     history.records[at].time = low + rng.below((high - low + 1) as usize) as u64;
 }
 

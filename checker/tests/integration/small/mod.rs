@@ -240,9 +240,11 @@ impl World {
 
     fn lose(&mut self, client: usize) {
         let me = &mut self.clients[client];
-        let undone = me.pending.iter().filter(|pending| pending.done.is_none());
-        let late = undone.filter(|pending| pending.op.is_transaction() && pending.op != Op::Close);
-        let late: Vec<(i32, Op)> = late
+        let late: Vec<(i32, Op)> = me
+            .pending
+            .iter()
+            .filter(|pending| pending.done.is_none())
+            .filter(|pending| pending.op.is_transaction() && pending.op != Op::Close)
             .map(|pending| (pending.xid, pending.op.clone()))
             .collect();
         me.unacked_writes.extend(late);

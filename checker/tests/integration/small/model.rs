@@ -217,10 +217,10 @@ pub fn read(state: &State, op: &Op) -> Result<Reply, ErrorCode> {
         Op::Children {
             stat: with_stat, ..
         } => {
-            let below = state
+            let names = state
                 .keys()
-                .filter(|below| *below != "/" && parent_of(below) == path);
-            let names = below.map(|below| below.rsplit('/').next().expect("a last part").into());
+                .filter(|below| *below != "/" && parent_of(below) == path)
+                .map(|below| below.rsplit('/').next().expect("a last part").into());
             // The root also has the child `/zookeeper`, which this model does not store.
             let hidden = (path == "/").then(|| "zookeeper".into());
             let mut names: Vec<Path> = names.chain(hidden).collect();

@@ -82,8 +82,9 @@ impl Input {
         if !metadata.is_file() {
             return self.begin_stream(Box::new(file));
         }
-        let mut prefix = file.by_ref().take(BEGINNING_BYTES as u64);
-        prefix.read_to_end(&mut self.beginning)?;
+        file.by_ref()
+            .take(BEGINNING_BYTES as u64)
+            .read_to_end(&mut self.beginning)?;
         file.rewind()?;
         self.unread = Some(Unread::Whole(file));
         self.length = Some(metadata.len());

@@ -33,17 +33,23 @@ struct Timed {
 }
 
 pub(super) fn decide<M: Model>(model: &M, history: &[&OperationOf<M>]) -> Decision {
-    let timed = history.iter().map(|one| {
-        let access = model.access(&one.op, one.outcome.as_ref())?;
-        let call = one.call;
-        let ret = one.ret;
-        (!matches!(access, Access::Other(_))).then_some(Timed { call, ret, access })
-    });
-    let Some(history) = timed.collect::<Option<Vec<Timed>>>() else {
+    let Some(history) = history
+        .iter()
+        .map(|one| {
+            let access = model.access(&one.op, one.outcome.as_ref())?;
+            let call = one.call;
+            let ret = one.ret;
+            (!matches!(access, Access::Other(_))).then_some(Timed { call, ret, access })
+        })
+        .collect::<Option<Vec<Timed>>>()
+    else {
         return Decision::NotApplicable;
     };
-    let mut accesses = history.iter().map(|one| &one.access);
-    match accesses.find(|access| **access != Access::Nothing) {
+    match history
+        .iter()
+        .map(|one| &one.access)
+        .find(|access| **access != Access::Nothing)
+    {
         Some(Access::Add(_) | Access::Elements(_)) => set::decide(&history),
         None | Some(Access::Read(_) | Access::Write(_)) => register::decide(&history),
         Some(_) => queue::decide(&history),

@@ -111,8 +111,11 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         }
     }
     indeterminate.sort_unstable_by_key(|index| (times(*index), *index));
-    let staying = elements.iter_mut().filter(|one| one.dequeue.is_none());
-    for (element, dequeue) in staying.zip(indeterminate) {
+    for (element, dequeue) in elements
+        .iter_mut()
+        .filter(|one| one.dequeue.is_none())
+        .zip(indeterminate)
+    {
         element.dequeue = Some(dequeue);
         element.dequeued = times(dequeue);
     }

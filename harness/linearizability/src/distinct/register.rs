@@ -49,8 +49,10 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     let matters = |one: &Cluster| {
         !one.reads.is_empty() || one.write.is_some_and(|write| of(write).ret.is_some())
     };
-    let clusters = clusters.into_iter().filter(|(_, one)| matters(one));
-    let mut sorted: Vec<(u32, Cluster)> = clusters.collect();
+    let mut sorted: Vec<(u32, Cluster)> = clusters
+        .into_iter()
+        .filter(|(_, one)| matters(one))
+        .collect();
     // Among zones that start at the same time, a cluster whose operations all overlap goes first,
     // because it can be linearized at that instant.
     sorted.sort_unstable_by_key(|(value, one)| {

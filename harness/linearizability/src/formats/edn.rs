@@ -31,8 +31,7 @@ impl Form {
         let Form::Map(entries) = self else {
             return None;
         };
-        let mut entries = entries.iter();
-        let entry = entries.find(|(name, _)| name.name() == Some(key));
+        let entry = entries.iter().find(|(name, _)| name.name() == Some(key));
         entry.map(|(_, value)| value)
     }
 
@@ -299,8 +298,10 @@ impl Reader<'_> {
     }
 
     fn error(&self, reason: &str) -> FormatError {
-        let begins = self.form_line.filter(|line| *line != self.line);
-        let begins = begins.map(|line| format!(", in the event that begins on line {line}"));
+        let begins = self
+            .form_line
+            .filter(|line| *line != self.line)
+            .map(|line| format!(", in the event that begins on line {line}"));
         let reason = format!("{reason}{}", begins.unwrap_or_default());
         FormatError::new(self.line, "form", reason)
     }

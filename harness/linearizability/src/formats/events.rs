@@ -117,8 +117,10 @@ pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
     let mut lines: Vec<(i64, String)> = Vec::new();
     for call in calls {
         let line = |kind: &str, value: &Form| {
-            let key = call.key.as_ref();
-            let key = key.map_or(String::new(), |key| format!(", :key {}", key.show()));
+            let key = call
+                .key
+                .as_ref()
+                .map_or(String::new(), |key| format!(", :key {}", key.show()));
             let process = call.process;
             let f = &call.f;
             let value = value.show();
@@ -130,8 +132,11 @@ pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
         }
     }
     lines.sort_by_key(|(event, _)| *event);
-    let lines = lines.into_iter().map(|(_, line)| line);
-    lines.collect::<String>().into_bytes()
+    lines
+        .into_iter()
+        .map(|(_, line)| line)
+        .collect::<String>()
+        .into_bytes()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -211,8 +216,9 @@ fn number_clients(events: &mut Vec<Event>) {
 /// Returns the events in time order, each with its position. If the file is already in time order,
 /// positions are unique. Otherwise events with the same `:time` share a position.
 fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
-    let times = events.iter().map(|event| (event, event.time.as_ref()));
-    let times: Result<Vec<Option<i128>>, FormatError> = times
+    let times: Result<Vec<Option<i128>>, FormatError> = events
+        .iter()
+        .map(|event| (event, event.time.as_ref()))
         .map(|(event, time)| time.map(|time| nanoseconds(event, time)).transpose())
         .collect();
     let times = times?;
@@ -227,12 +233,14 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
     sorted.sort_by_key(|(time, _)| *time);
     let mut place = 0;
     let mut last = None;
-    let placed = sorted.into_iter().map(|(time, event)| {
-        place += i64::from(last != time);
-        last = time;
-        (event, place)
-    });
-    Ok(placed.collect())
+    Ok(sorted
+        .into_iter()
+        .map(|(time, event)| {
+            place += i64::from(last != time);
+            last = time;
+            (event, place)
+        })
+        .collect())
 }
 
 /// Parses a time in any unit. The result is scaled by 10^9, so that fractional times can be
@@ -342,8 +350,11 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
             (number.unwrap_or_default(), number.is_none().then_some(name))
         }
     };
-    let kind = form.get("type").and_then(Form::name);
-    let Some(kind) = kind.and_then(Kind::of_name) else {
+    let Some(kind) = form
+        .get("type")
+        .and_then(Form::name)
+        .and_then(Kind::of_name)
+    else {
         return invalid(":type", "must be one of :invoke, :ok, :fail, :info");
     };
     let f = match form.get("f").and_then(Form::name) {

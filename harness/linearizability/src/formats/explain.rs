@@ -53,11 +53,19 @@ fn explain<M: Model>(
     ];
     let is_required = |index: &usize| needed.contains(&Some(*index));
     let evidence: Vec<usize> = named.iter().map(|(index, _)| *index).collect();
-    let required = evidence.iter().copied().filter(is_required);
-    let required = required.map(|index| index as u32).collect();
+    let required = evidence
+        .iter()
+        .copied()
+        .filter(is_required)
+        .map(|index| index as u32)
+        .collect();
     let reduced = reduce(file, input, violation, required, budget);
-    let states = violation.states.iter().take(STATES_LISTED_MAX);
-    let mut before: Vec<String> = states.map(|state| shorten(state)).collect();
+    let mut before: Vec<String> = violation
+        .states
+        .iter()
+        .take(STATES_LISTED_MAX)
+        .map(|state| shorten(state))
+        .collect();
     for state in before.iter_mut().skip(1) {
         state.insert_str(0, "or ");
     }
@@ -167,8 +175,9 @@ fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize>
         let in_time = read.ret.is_none_or(|ret| one.call <= ret);
         writes && in_time && one.op.0 == read.op.0 && *index != reader
     };
-    let writers = (0..input.history.len()).filter(wrote);
-    writers.max_by_key(|index| input.history[*index].call)
+    (0..input.history.len())
+        .filter(wrote)
+        .max_by_key(|index| input.history[*index].call)
 }
 
 fn entry<M: Model>(input: &ModelHistory<M>, index: usize) -> Entry {

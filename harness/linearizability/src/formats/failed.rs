@@ -41,8 +41,10 @@ impl<'a> FailedWrites<'a> {
     pub(super) fn describe_writer(&self, observer: usize, value: &str) -> Option<String> {
         let index = self.index();
         let observer = *index.operations.get(observer)?;
-        let failed = index.failed.get(&(key(observer), value.to_owned()));
-        let failed = failed.or_else(|| index.find_appends(observer, value))?;
+        let failed = index
+            .failed
+            .get(&(key(observer), value.to_owned()))
+            .or_else(|| index.find_appends(observer, value))?;
         let mut in_time = failed.iter().filter(|call| Some(call.call) <= observer.ret);
         // A compare-and-set cannot have taken effect unless the key held the expected value.
         let writer = in_time.rfind(|call| match &call.argument {
@@ -75,8 +77,7 @@ impl<'a> FailedWrites<'a> {
             ("read" | "get" | "dequeue", _, _) => vec![response],
             _ => return None,
         };
-        let mut observed = observed.into_iter();
-        observed.find_map(|value| {
+        observed.into_iter().find_map(|value| {
             let is_unwritten = *value != Form::Nil && !index.may_hold(call, value);
             is_unwritten.then(|| self.describe_writer(observer, &value.show()))?
         })
@@ -109,8 +110,11 @@ impl<'a> Index<'a> {
                 sum.to_string()
             });
             for value in sum.into_iter().chain([value]) {
-                let failed = index.failed.entry((key(call), value));
-                failed.or_default().push(call);
+                index
+                    .failed
+                    .entry((key(call), value))
+                    .or_default()
+                    .push(call);
             }
         }
         index
@@ -121,8 +125,9 @@ impl<'a> Index<'a> {
     fn find_appends(&self, observer: &Call, value: &str) -> Option<&Vec<&'a Call>> {
         let key = key(observer);
         let text = unquoted(value)?;
-        let of_key = self.failed.range((key.clone(), String::new())..);
-        let parts: Vec<_> = of_key
+        let parts: Vec<_> = self
+            .failed
+            .range((key.clone(), String::new())..)
             .take_while(|((other, _), _)| *other == key)
             .filter(|(_, calls)| calls.iter().any(|call| call.f == "append"))
             .filter_map(|((_, part), calls)| Some((unquoted(part)?, calls)))

@@ -85,8 +85,7 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     }
     // Sets and counters both have `:add` and `:read`, but reading a set returns a list.
     let counts = calls.iter().any(Call::returns_sum);
-    let mut models = REQUESTS.iter();
-    let model = models.find(|(model, requests)| {
+    let model = REQUESTS.iter().find(|(model, requests)| {
         (*model != ModelName::Set || !counts)
             && calls.iter().all(|call| requests.contains(&&*call.f))
     });
@@ -96,8 +95,7 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     let Some(first) = calls.iter().find(|call| call.f != "read") else {
         return Ok(ModelName::Register);
     };
-    let mut models = REQUESTS.iter();
-    let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
+    let Some((model, requests)) = REQUESTS.iter().find(|(_, fs)| fs.contains(&&*first.f)) else {
         let known = REQUESTS.map(|(model, fs)| format!("{model} (:{})", fs.join(", :")));
         let f = quoted(format!(":{}", first.f));
         let known = known.join(", ");
@@ -271,8 +269,12 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
             Completion::Fail if call.is_refused => calls.push(dequeue(&call, Completion::Fail)),
             Completion::Fail | Completion::Declined | Completion::Ok(Form::Nil) => {}
             Completion::Ok(Form::Seq(elements)) => {
-                let elements = elements.iter().cloned();
-                calls.extend(elements.map(|element| dequeue(&call, Completion::Ok(element))));
+                calls.extend(
+                    elements
+                        .iter()
+                        .cloned()
+                        .map(|element| dequeue(&call, Completion::Ok(element))),
+                );
             }
             Completion::Ok(other) => {
                 let found = quoted(other.show());
@@ -321,12 +323,16 @@ fn model_history<M: Model<Key = ()>>(
     let mut symbols = Symbols::default();
     let mut history = Vec::with_capacity(calls.len());
     let mut lines = Vec::new();
-    let at_start = calls.iter().filter(|call| call.line == 0);
-    let at_start = at_start.map(|call| convert(&mut symbols, call, None).map(|(op, _)| op));
-    let at_start: Result<Vec<M::Op>, FormatError> = at_start.collect();
+    let at_start: Result<Vec<M::Op>, FormatError> = calls
+        .iter()
+        .filter(|call| call.line == 0)
+        .map(|call| convert(&mut symbols, call, None).map(|(op, _)| op))
+        .collect();
     let at_start = at_start.map_err(start_error)?;
-    let requests = REQUESTS.iter().find(|(model, _)| *model == name);
-    let requests = requests.map_or(&[][..], |(_, requests)| requests);
+    let requests = REQUESTS
+        .iter()
+        .find(|(model, _)| *model == name)
+        .map_or(&[][..], |(_, requests)| requests);
     for call in effective(calls) {
         if !requests.contains(&&*call.f) {
             let f = quoted(format!(":{}", call.f));
@@ -519,10 +525,10 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
         let takes = call.f == "acquire" && call.line > 0;
         let by = match call.argument.show() {
             _ if call.argument == Form::Nil && takes => process(call.process),
-            _ if call.argument == Form::Nil => {
-                let last = last.get(&call.process).cloned();
-                last.unwrap_or_else(|| process(call.process))
-            }
+            _ if call.argument == Form::Nil => last
+                .get(&call.process)
+                .cloned()
+                .unwrap_or_else(|| process(call.process)),
             name if takes || named.contains(&name) => name,
             name => unnamed.get(&name).cloned().unwrap_or(name),
         };

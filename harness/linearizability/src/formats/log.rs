@@ -95,8 +95,10 @@ fn parse_result(
             let (Form::Seq(forms) | Form::Set(forms)) = result else {
                 return Err(mismatch(line, "a list of entries, or [] for none", result));
             };
-            let entries = forms.iter().map(|it| parse_entry(symbols, it, line));
-            let mut entries = entries.collect::<Result<Vec<_>, _>>()?;
+            let mut entries = forms
+                .iter()
+                .map(|it| parse_entry(symbols, it, line))
+                .collect::<Result<Vec<_>, _>>()?;
             // An EDN set is printed in an arbitrary order.
             if matches!(result, Form::Set(_)) {
                 entries.sort_by_key(|it| it.position);

@@ -82,8 +82,9 @@ impl Format {
             b'{' => is_json_event(first_line).then_some(Format::Json),
             _ => {
                 let mark = b"jepsen.util";
-                let mut windows = text.windows(mark.len());
-                windows.any(|window| window == mark).then_some(Format::Log)
+                text.windows(mark.len())
+                    .any(|window| window == mark)
+                    .then_some(Format::Log)
             }
         }
     }
@@ -108,9 +109,13 @@ fn is_json_event(line: &[u8]) -> bool {
         return false;
     };
     let has = |key: &str| object.contains_key(key);
-    let kind = object.get("type").and_then(|kind| kind.as_str());
-    let kind = kind.and_then(|kind| Kind::of_name(kind.trim_start_matches(':')));
-    kind.is_some() && (has("f") || has("value")) && !has("xid")
+    object
+        .get("type")
+        .and_then(|kind| kind.as_str())
+        .and_then(|kind| Kind::of_name(kind.trim_start_matches(':')))
+        .is_some()
+        && (has("f") || has("value"))
+        && !has("xid")
 }
 
 /// How to read and check a file.
@@ -188,14 +193,16 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
 /// support the operations.
 pub fn read(bytes: &[u8], settings: &Settings) -> Result<Parsed, FormatError> {
     let bytes = strip_bom(bytes);
-    let format = settings.format.or_else(|| Format::recognise(bytes));
-    let format = format.ok_or_else(|| {
-        let reason = format!(
-            "cannot detect the format from {}; specify it with --format",
-            quoted(bytes)
-        );
-        FormatError::new(1, "beginning", reason)
-    })?;
+    let format = settings
+        .format
+        .or_else(|| Format::recognise(bytes))
+        .ok_or_else(|| {
+            let reason = format!(
+                "cannot detect the format from {}; specify it with --format",
+                quoted(bytes)
+            );
+            FormatError::new(1, "beginning", reason)
+        })?;
     match format {
         Format::Tsv => of_registers(bytes, settings).map(Parsed::Objects),
         Format::Edn | Format::Json => of_calls(events::of_edn(bytes)?, settings),

@@ -29,8 +29,8 @@ impl File {
         let refused = self
             .calls
             .iter()
-            .find(|it| it.line == line && it.is_refused);
-        let refused = refused.ok_or_else(|| FormatError::new(line, ":refused", "is missing"))?;
+            .find(|it| it.line == line && it.is_refused)
+            .ok_or_else(|| FormatError::new(line, ":refused", "is missing"))?;
         // Line 0 has the initial state of every object.
         let is_relevant = |it: &&Call| {
             it.line == 0

@@ -37,8 +37,10 @@ impl Report {
         };
         let records = match &verdict {
             Verdict::Invalid(found) => {
-                let with = found.with.iter();
-                let with = with.map(|(index, part)| record(*index, &format!(" ({part})")));
+                let with = found
+                    .with
+                    .iter()
+                    .map(|(index, part)| record(*index, &format!(" ({part})")));
                 [record(found.operation, "")]
                     .into_iter()
                     .chain(with)
@@ -66,9 +68,10 @@ impl Report {
         match &self.verdict {
             Verdict::Valid(order) => object["configurations"] = order.visited.into(),
             Verdict::Invalid(found) => {
-                let records = self.records.iter();
-                let records =
-                    records.map(|(line, words)| json!({ "line": line, "description": words }));
+                let records = self
+                    .records
+                    .iter()
+                    .map(|(line, words)| json!({ "line": line, "description": words }));
                 object["name"] = "linearizability".into();
                 object["reason"] = found.reason.as_str().into();
                 object["records"] = records.collect();

@@ -83,10 +83,12 @@ pub(super) fn check<M: Inferable>(
     for indices in objects.values() {
         match judge.check_object(indices) {
             Verdict::Valid(found) => {
-                let found = found.operations.into_iter();
-                order
-                    .operations
-                    .extend(found.map(|place| indices[place as usize] as u32));
+                order.operations.extend(
+                    found
+                        .operations
+                        .into_iter()
+                        .map(|place| indices[place as usize] as u32),
+                );
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             Verdict::Invalid(mut violation) => {
@@ -159,10 +161,13 @@ impl<M: Inferable> Judge<'_, M> {
             } else {
                 UNLIKELY_CONFIGURATIONS_MAX
             };
-            let mut observed = start.observed.iter().filter(|_| !self.settings.any_start);
-            let failed = observed.find_map(|(value, by)| {
-                Some((self.failed.describe_writer(indices[*by], value)?, *by))
-            });
+            let failed = start
+                .observed
+                .iter()
+                .filter(|_| !self.settings.any_start)
+                .find_map(|(value, by)| {
+                    Some((self.failed.describe_writer(indices[*by], value)?, *by))
+                });
             match (self.search(&object, Some(&start.state), most), failed) {
                 (Verdict::Valid(_) | Verdict::Unknown(_), Some(failed)) => {
                     aborted_read.get_or_insert(failed);
@@ -218,11 +223,14 @@ impl<M: Inferable> Judge<'_, M> {
                 "valid with --start {start}, invalid with --start nil: the value was observed before any write of it; specify the initial state with --start"
             ));
         }
-        let keys = assumed.iter().take(KEYS_LISTED_MAX).map(|(key, start)| {
-            let key = case.model.symbols.name(*key);
-            format!("{} in key {}", quoted(&start.text), quoted(key))
-        });
-        let mut keys: Vec<String> = keys.collect();
+        let mut keys: Vec<String> = assumed
+            .iter()
+            .take(KEYS_LISTED_MAX)
+            .map(|(key, start)| {
+                let key = case.model.symbols.name(*key);
+                format!("{} in key {}", quoted(&start.text), quoted(key))
+            })
+            .collect();
         let more = assumed.len() - keys.len();
         keys.extend((more > 0).then(|| format!("and {more} more")));
         Some(format!(
@@ -239,10 +247,17 @@ fn early<M: Inferable>(
     violating: usize,
     settles: impl Fn(&OperationOf<Keyed<M>>) -> bool,
 ) -> Vec<(usize, &OperationOf<Keyed<M>>)> {
-    let settling = object.iter().filter(|one| settles(one));
-    let end = settling.filter_map(|one| one.ret).min().unwrap_or(i64::MAX);
-    let all = object.iter().enumerate();
-    let mut early: Vec<_> = all.filter(|(_, one)| one.call <= end).collect();
+    let end = object
+        .iter()
+        .filter(|one| settles(one))
+        .filter_map(|one| one.ret)
+        .min()
+        .unwrap_or(i64::MAX);
+    let mut early: Vec<_> = object
+        .iter()
+        .enumerate()
+        .filter(|(_, one)| one.call <= end)
+        .collect();
     early.sort_by_key(|(index, _)| *index != violating);
     early
 }
@@ -252,16 +267,18 @@ impl Inferable for Register {
         let mismatch = Some(RegisterOutcome::Swapped(false));
         let mut seen = BTreeSet::from([NIL]);
         let early = early::<Self>(object, violating, |one| one.outcome != mismatch);
-        let starts = early.into_iter().filter_map(|(index, one)| {
-            let value = match (one.op.1, one.outcome) {
-                (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => value,
-                (RegisterOp::Cas(from, _), outcome) if outcome != mismatch => from,
-                _ => return None,
-            };
-            let is_new = seen.insert(value);
-            is_new.then(|| Start::single(value, names.name(value), index))
-        });
-        starts.collect()
+        early
+            .into_iter()
+            .filter_map(|(index, one)| {
+                let value = match (one.op.1, one.outcome) {
+                    (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => value,
+                    (RegisterOp::Cas(from, _), outcome) if outcome != mismatch => from,
+                    _ => return None,
+                };
+                let is_new = seen.insert(value);
+                is_new.then(|| Start::single(value, names.name(value), index))
+            })
+            .collect()
     }
 }
 
@@ -279,12 +296,16 @@ impl Inferable for Text {
             let Some(TextOutcome::Text(text)) = &get.outcome else {
                 continue;
             };
-            let before = object.iter().filter(|one| Some(one.call) <= get.ret);
-            let appended = before.filter_map(|one| match &one.op.1 {
-                TextOp::Append(more) => Some(text.match_indices(&**more).map(|(at, _)| at)),
-                TextOp::Get | TextOp::Put(_) => None,
-            });
-            let ends: BTreeSet<usize> = appended.flatten().chain([text.len()]).collect();
+            let ends: BTreeSet<usize> = object
+                .iter()
+                .filter(|one| Some(one.call) <= get.ret)
+                .filter_map(|one| match &one.op.1 {
+                    TextOp::Append(more) => Some(text.match_indices(&**more).map(|(at, _)| at)),
+                    TextOp::Get | TextOp::Put(_) => None,
+                })
+                .flatten()
+                .chain([text.len()])
+                .collect();
             for start in ends.into_iter().map(|end| &text[..end]) {
                 if seen.insert(start) {
                     starts.push(Start::single(start.into(), format!("{start:?}"), index));
@@ -349,8 +370,11 @@ fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     for (index, one) in by_return {
-        let outcome = one.outcome.iter();
-        for element in outcome.flat_map(|outcome| observed(&one.op.1, outcome)) {
+        for element in one
+            .outcome
+            .iter()
+            .flat_map(|outcome| observed(&one.op.1, outcome))
+        {
             let inserted = inserted_at.get(&element);
             if inserted.is_none_or(|call| one.ret < Some(*call)) && seen.insert(element) {
                 found.push((element, index));
@@ -360,8 +384,10 @@ fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
     if found.is_empty() {
         return Vec::new();
     }
-    let observed = found.iter().map(|(it, by)| (names.name(*it), *by));
-    let observed: Vec<(String, usize)> = observed.collect();
+    let observed: Vec<(String, usize)> = found
+        .iter()
+        .map(|(it, by)| (names.name(*it), *by))
+        .collect();
     let listed: Vec<&str> = observed.iter().map(|(name, _)| name.as_str()).collect();
     vec![Start {
         state: found.iter().map(|(element, _)| *element).collect(),
@@ -375,9 +401,12 @@ impl Inferable for Counter {
     /// several, because the sum may or may not include each concurrent addition. Negative values
     /// are excluded, because they would mask a counter that loses additions.
     fn starts(object: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<i64>> {
-        let all = object.iter().enumerate();
-        let sums = all.filter_map(|(index, one)| Some((index, one, one.outcome??)));
-        let Some((observer, first, mut start)) = sums.min_by_key(|(_, one, _)| one.ret) else {
+        let Some((observer, first, mut start)) = object
+            .iter()
+            .enumerate()
+            .filter_map(|(index, one)| Some((index, one, one.outcome??)))
+            .min_by_key(|(_, one, _)| one.ret)
+        else {
             return Vec::new();
         };
         let mut concurrent = Vec::new();

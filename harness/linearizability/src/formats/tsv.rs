@@ -42,8 +42,9 @@ pub(super) fn read(
             lines.push(u32::try_from(number).unwrap_or(u32::MAX));
         }
     }
-    let start = start.filter(|start| !["nil", "-"].contains(start));
-    let start = start.map(|start| symbols.number(start));
+    let start = start
+        .filter(|start| !["nil", "-"].contains(start))
+        .map(|start| symbols.number(start));
     let symbols = Arc::new(symbols);
     let model = Register {
         symbols: symbols.clone(),

@@ -158,8 +158,11 @@ fn check_subscriber(polls: &[&Operation], values: &Values, findings: &mut Findin
         findings.add_unchecked(polls[polls.len() - 1], problem);
         return;
     };
-    let entries = polls.iter().flat_map(|it| &it.entries);
-    let received: FxHashSet<Symbol> = entries.map(|it| it.value).collect();
+    let received: FxHashSet<Symbol> = polls
+        .iter()
+        .flat_map(|it| &it.entries)
+        .map(|it| it.value)
+        .collect();
     for value in values.values() {
         let may_be_removed = value.possible_removal.is_some_and(|it| !last.precedes(it));
         if may_be_removed || received.contains(&value.symbol) {

@@ -136,7 +136,9 @@ fn check_real_time_order(values: &Values, findings: &mut Findings) {
                 findings.add(Kind::Reordered, &[value.symbol, higher.symbol], &cited);
             }
         }
-        let candidates = occupants.into_iter().chain(oldest);
-        oldest = candidates.min_by_key(|(value, _)| value.witness.ret());
+        oldest = occupants
+            .into_iter()
+            .chain(oldest)
+            .min_by_key(|(value, _)| value.witness.ret());
     }
 }

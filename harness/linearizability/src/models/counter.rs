@@ -21,8 +21,9 @@ impl Model for Counter {
 
     fn step(&self, sum: &i64, added: &i64, outcome: Option<&Option<i64>>) -> Option<i64> {
         let after = sum.wrapping_add(*added);
-        let observed = outcome.copied().flatten();
-        observed
+        outcome
+            .copied()
+            .flatten()
             .is_none_or(|observed| observed == after)
             .then_some(after)
     }

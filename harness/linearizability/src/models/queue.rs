@@ -111,8 +111,11 @@ impl Model for Queue {
 
     fn describe_state(&self, state: &VecDeque<Symbol>) -> String {
         const LISTED_MAX: usize = 8;
-        let listed = state.iter().take(LISTED_MAX);
-        let names: Vec<String> = listed.map(|element| self.symbols.name(*element)).collect();
+        let names: Vec<String> = state
+            .iter()
+            .take(LISTED_MAX)
+            .map(|element| self.symbols.name(*element))
+            .collect();
         let more = if state.len() > LISTED_MAX { " ..." } else { "" };
         format!("a queue of {} [{}{more}]", state.len(), names.join(" "))
     }

@@ -140,8 +140,9 @@ impl Set {
         let names = elements
             .iter()
             .take(Self::LISTED_MAX)
-            .map(|element| self.symbols.name(*element));
-        let names = names.collect::<Vec<_>>().join(" ");
+            .map(|element| self.symbols.name(*element))
+            .collect::<Vec<_>>()
+            .join(" ");
         match elements.len() {
             0..=Self::LISTED_MAX => format!("{{{names}}}"),
             more => format!("{{{names} and {} more}}", more - Self::LISTED_MAX),

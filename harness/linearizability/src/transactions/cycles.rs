@@ -187,8 +187,10 @@ fn keep_cyclic_edges(graph: &Graph) -> Graph {
             .iter()
             .for_each(|node| component[node.index()] = number);
     }
-    let edges = graph
-        .edge_references()
-        .filter(|edge| component[edge.source().index()] == component[edge.target().index()]);
-    Graph::from_edges(edges.map(|edge| (edge.source(), edge.target(), *edge.weight())))
+    Graph::from_edges(
+        graph
+            .edge_references()
+            .filter(|edge| component[edge.source().index()] == component[edge.target().index()])
+            .map(|edge| (edge.source(), edge.target(), *edge.weight())),
+    )
 }

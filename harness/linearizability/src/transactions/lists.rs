@@ -164,8 +164,12 @@ impl<'h> List<'h> {
         };
         let mut is_ordered = self.check_elements(longest, findings);
         for read in &self.reads {
-            let mut pairs = read.result.iter().zip(longest.result);
-            if let Some((own, other)) = pairs.find(|(own, other)| own != other) {
+            if let Some((own, other)) = read
+                .result
+                .iter()
+                .zip(longest.result)
+                .find(|(own, other)| own != other)
+            {
                 let why = || {
                     let own = self.name(*own);
                     let other = self.name(*other);

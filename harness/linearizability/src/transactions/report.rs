@@ -30,8 +30,13 @@ impl Report {
             return Verdict::Invalid(anomaly);
         }
         // Only committed transactions keep their reads.
-        let mut ops = self.history.transactions.iter().flat_map(|it| &it.ops);
-        if ops.any(|op| matches!(op, Op::Read { .. })) {
+        if self
+            .history
+            .transactions
+            .iter()
+            .flat_map(|it| &it.ops)
+            .any(|op| matches!(op, Op::Read { .. }))
+        {
             Verdict::Valid
         } else {
             Verdict::Unknown(Inconclusive::NoReads)
@@ -46,8 +51,11 @@ impl Report {
     }
 
     fn count(&self, outcome: Outcome) -> usize {
-        let transactions = self.history.transactions.iter();
-        transactions.filter(|it| it.outcome == outcome).count()
+        self.history
+            .transactions
+            .iter()
+            .filter(|it| it.outcome == outcome)
+            .count()
     }
 
     /// Names the level and the anomalies of an invalid history.

@@ -122,11 +122,17 @@ impl Database {
     }
 
     fn read(&self, rng: &mut Rng, list: &List, reader: usize) -> Vec<usize> {
-        let latest = list.elements.last().map(|(_, writer)| *writer);
-        let missed =
-            latest.filter(|it| self.defect == Defect::Stale && *it != reader && rng.one_in(2));
-        let visible = list.elements.iter().filter(|it| Some(it.1) != missed);
-        let mut result: Vec<usize> = visible.map(|it| it.0).collect();
+        let missed = list
+            .elements
+            .last()
+            .map(|(_, writer)| *writer)
+            .filter(|it| self.defect == Defect::Stale && *it != reader && rng.one_in(2));
+        let mut result: Vec<usize> = list
+            .elements
+            .iter()
+            .filter(|it| Some(it.1) != missed)
+            .map(|it| it.0)
+            .collect();
         if self.defect == Defect::Corrupt && rng.one_in(6) {
             if !result.is_empty() && rng.one_in(2) {
                 result.remove(rng.below(result.len()));

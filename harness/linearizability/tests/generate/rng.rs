@@ -31,7 +31,7 @@ pub fn seeds(variable: &str, usual: std::ops::Range<u64>) -> std::ops::Range<u64
     let Ok(text) = std::env::var(variable) else {
         return usual;
     };
-    let ends = text.split_once("..");
-    let ends = ends.and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.unwrap_or_else(|| panic!("{variable} must have the form A..B, not {text}"))
+    text.split_once("..")
+        .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?))
+        .unwrap_or_else(|| panic!("{variable} must have the form A..B, not {text}"))
 }

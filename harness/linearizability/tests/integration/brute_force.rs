@@ -70,8 +70,9 @@ fn can_execute(history: &[Txn], level: &str, done: &[&Txn]) -> bool {
 
 fn can_commit(history: &[Txn], level: &str, done: &[&Txn], txn: &Txn) -> bool {
     let sees = |read: &Read, snapshot: &[&Txn]| {
-        let state = snapshot.iter().flat_map(|it| appends(&it.ops, read.key));
-        state
+        snapshot
+            .iter()
+            .flat_map(|it| appends(&it.ops, read.key))
             .chain(read.before.iter().copied())
             .eq(read.list.iter().copied())
     };
@@ -236,11 +237,10 @@ fn has_unordered_appends(history: &[Txn]) -> bool {
         .iter()
         .filter(|txn| has_committed(history, txn))
         .any(|txn| {
-            let mut unobserved = txn
-                .ops
+            txn.ops
                 .iter()
-                .filter(|op| matches!(op.1, Op::Append(_)) && !is_observed(history, op));
-            unobserved.any(|(key, _)| *writers.entry(*key).or_insert(txn.call) != txn.call)
+                .filter(|op| matches!(op.1, Op::Append(_)) && !is_observed(history, op))
+                .any(|(key, _)| *writers.entry(*key).or_insert(txn.call) != txn.call)
         })
 }
 
@@ -250,8 +250,10 @@ fn has_committed(history: &[Txn], txn: &Txn) -> bool {
 }
 
 fn is_observed(history: &[Txn], (key, op): &(usize, Op)) -> bool {
-    let mut reads = history.iter().flat_map(reads);
-    reads.any(|read| read.key == *key && matches!(op, Op::Append(it) if read.list.contains(it)))
+    history
+        .iter()
+        .flat_map(reads)
+        .any(|read| read.key == *key && matches!(op, Op::Append(it) if read.list.contains(it)))
 }
 
 fn precedes(first: &Txn, second: &Txn) -> bool {

@@ -232,8 +232,12 @@ fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u3
     let mut state = model.start(&());
     for (place, at) in order.iter().enumerate() {
         let operation = &history[*at as usize];
-        let mut calls = order[..place].iter().map(|at| history[*at as usize].call);
-        assert!(calls.all(|call| operation.ret.is_none_or(|ret| ret >= call)));
+        assert!(
+            order[..place]
+                .iter()
+                .map(|at| history[*at as usize].call)
+                .all(|call| operation.ret.is_none_or(|ret| ret >= call))
+        );
         let after = model.step(&state, &operation.op, operation.outcome.as_ref());
         state = after.expect("a legal order");
     }
@@ -551,8 +555,11 @@ fn one_order_is_found_among_indeterminate_operations_with_repeated_values() {
             cas_percent: 30,
             ..Settings::default()
         });
-        let updates = history.iter_mut().filter(|it| it.op != RegisterOp::Read);
-        for timed_out in updates.step_by(10) {
+        for timed_out in history
+            .iter_mut()
+            .filter(|it| it.op != RegisterOp::Read)
+            .step_by(10)
+        {
             timed_out.ret = None;
             timed_out.outcome = None;
         }

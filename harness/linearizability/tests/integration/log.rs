@@ -251,8 +251,12 @@ fn planted_anomaly_is_the_only_one_found() {
             Kind::Undelivered,
         ] {
             let (history, value) = plant(kind, seed);
-            let anomalies = check(&history).unwrap().anomalies.into_iter();
-            let found: Vec<_> = anomalies.map(|it| (it.kind, it.values)).collect();
+            let found: Vec<_> = check(&history)
+                .unwrap()
+                .anomalies
+                .into_iter()
+                .map(|it| (it.kind, it.values))
+                .collect();
             assert_eq!(found, [(kind, vec![value.to_string()])], "seed {seed}");
         }
     }

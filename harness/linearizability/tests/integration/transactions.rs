@@ -106,8 +106,10 @@ fn each_anomaly_is_named_from_the_weakest_level_that_forbids_it() {
     ] {
         let text = sequence(transactions);
         assert_eq!(anomalies(&text, weakest), names, "{transactions}");
-        let levels = [ReadCommitted, Snapshot, Serializable].into_iter();
-        for weaker in levels.take_while(|level| *level != weakest) {
+        for weaker in [ReadCommitted, Snapshot, Serializable]
+            .into_iter()
+            .take_while(|level| *level != weakest)
+        {
             assert_eq!(anomalies(&text, weaker), "", "{transactions}");
         }
     }

@@ -244,8 +244,12 @@ impl Directory {
     }
 
     fn next_ns(&self) -> u64 {
-        let fronts = self.lanes.iter().filter_map(|lane| lane.queue.front());
-        let first = fronts.map(|queued| queued.due_ns).min();
+        let first = self
+            .lanes
+            .iter()
+            .filter_map(|lane| lane.queue.front())
+            .map(|queued| queued.due_ns)
+            .min();
         first.map_or(NEVER, |due_ns| self.true_ns(due_ns))
     }
 
@@ -351,8 +355,12 @@ impl Directory {
             }
             DiskOp::List => Ok(DiskValue::Listing(self.store.list())),
             DiskOp::Space => {
-                let limits = self.space_bytes.into_iter().chain(self.soft_limit_bytes);
-                let limit = limits.min().unwrap_or(VOLUME_BYTES);
+                let limit = self
+                    .space_bytes
+                    .into_iter()
+                    .chain(self.soft_limit_bytes)
+                    .min()
+                    .unwrap_or(VOLUME_BYTES);
                 let data = Volume {
                     free_bytes: limit.saturating_sub(self.store.used()),
                     total_bytes: VOLUME_BYTES,

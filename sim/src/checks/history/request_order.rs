@@ -31,8 +31,11 @@ impl Check for RequestOrder {
 /// connection in order, and the leader also logs rejected writes. Among a connection's writes that
 /// received no response, those in the log must therefore form a prefix.
 fn check_write_order(history: &History, findings: &mut Findings) {
-    let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
-    let logged: BTreeSet<(i64, i32)> = txns.collect();
+    let logged: BTreeSet<(i64, i32)> = history
+        .txns
+        .iter()
+        .map(|txn| (txn.session, txn.xid))
+        .collect();
     let mut outstanding: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
     for (index, record) in history.records.iter().enumerate() {
         let of_client = outstanding.entry(record.process).or_default();

@@ -75,8 +75,10 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
     }
     // A slow client sees the close only after it has read the responses that precede it.
     let closes = &model.server(server).process.connections.closed_ns;
-    let closed_ns = closes.get(&SessionId(lost.session)).copied();
-    let closed_ns = closed_ns.filter(|ns| (lost.connected..lost.until).contains(ns));
+    let closed_ns = closes
+        .get(&SessionId(lost.session))
+        .copied()
+        .filter(|ns| (lost.connected..lost.until).contains(ns));
     excuse_close(
         health,
         lost.server,

@@ -136,8 +136,13 @@ impl QuorumCommits {
                 role => role.is_some() && machines.are_linked(*leader, voter),
             })
         };
-        let mut leaders = model.servers().iter().filter(|it| it.led_epoch().is_some());
-        if availability.leader_since.is_some() || leaders.any(|it| reaches_quorum(&it.id)) {
+        if availability.leader_since.is_some()
+            || model
+                .servers()
+                .iter()
+                .filter(|it| it.led_epoch().is_some())
+                .any(|it| reaches_quorum(&it.id))
+        {
             self.leaderless_since_ns = None;
             return Some((model.progress().outstanding_since_ns()?, ExemptionSet::NONE));
         }

@@ -110,11 +110,11 @@ impl StableRoles {
         let (leader, epoch) = self.serving[&id].leadership;
         let is_old = |ns: u64| ns + health.bounds.settle_ns <= now_ns;
         let is_steady = |id: ServerId| {
-            let tenure = self
-                .serving
+            self.serving
                 .get(&id)
-                .filter(|it| it.leadership == (leader, epoch));
-            tenure.and_then(|it| it.healthy_since).is_some_and(is_old)
+                .filter(|it| it.leadership == (leader, epoch))
+                .and_then(|it| it.healthy_since)
+                .is_some_and(is_old)
                 && model.is_healthy_pair(id, leader)
         };
         let is_planned =

@@ -129,15 +129,17 @@ impl TimelyFailover {
         let is_forgotten =
             |fault_ns: u64| fault_ns + bounds.renewal_ns + bounds.memory_ns < cause.start_ns;
         let is_calm = |voter: ServerId| {
-            let follower = self.followers.get(&voter);
-            follower.is_some_and(|follower| is_forgotten(follower.healthy_ns))
+            self.followers
+                .get(&voter)
+                .is_some_and(|follower| is_forgotten(follower.healthy_ns))
         };
         let completes_quorum =
             |recent: &ServerId| health.quorum.is_met(|id| id == *recent || is_calm(id));
         let penalty_ns = u64::from(model.scenario().cluster.servers()) * bounds.election_ns;
         let may_have_penalty = |voter: &ServerId| {
-            let led_ns = self.led_ns.get(voter);
-            led_ns.is_some_and(|led_ns| cause.start_ns < led_ns + penalty_ns)
+            self.led_ns
+                .get(voter)
+                .is_some_and(|led_ns| cause.start_ns < led_ns + penalty_ns)
         };
         let is_ready = voters.iter().all(is_synchronised)
             && voters.iter().any(completes_quorum)

@@ -50,8 +50,12 @@ impl ProbeImpliesVote {
         findings: &mut Findings,
     ) {
         let server = seen.server();
-        let replicas = model.ensembles().main().map(|it| &it.replicas);
-        let Some(replicas) = replicas.filter(|it| it.counts_on_lost_replica(server)) else {
+        let Some(replicas) = model
+            .ensembles()
+            .main()
+            .map(|it| &it.replicas)
+            .filter(|it| it.counts_on_lost_replica(server))
+        else {
             self.is_settled = step.before.role.serves();
             return;
         };

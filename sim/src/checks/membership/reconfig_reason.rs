@@ -178,13 +178,16 @@ impl ProcessReconfigs {
         model: &ClusterModel,
     ) -> LeaderState {
         let config = model.process(seen).config();
-        let settled = model.health().learners.settled.iter();
         LeaderState {
             is_enabled: config.zab.file.reconfig_enabled,
             is_standalone: config.zab.file.is_standalone(),
             voters_min: config.service.members.voters_min,
             is_reconfiguring: step.now.mono < self.return_deadline,
-            settled: settled
+            settled: model
+                .health()
+                .learners
+                .settled
+                .iter()
                 .filter(|(_, it)| **it == epoch)
                 .map(|(id, _)| *id)
                 .collect(),
@@ -327,8 +330,11 @@ impl Submitted {
 type Membership = BTreeMap<ServerId, bool>;
 
 fn membership_of(configuration: &Configuration) -> Membership {
-    let members = configuration.members.iter();
-    members.map(|(id, it)| (*id, !it.observes)).collect()
+    configuration
+        .members
+        .iter()
+        .map(|(id, it)| (*id, !it.observes))
+        .collect()
 }
 
 /// The membership that a request asks for, or `None` if the request is malformed. The simulator's

@@ -93,9 +93,10 @@ impl Rejoin {
         if !self.has_history {
             return Some("no leader has replaced the data that it has lost");
         }
-        let sides = self.configuration.iter().flat_map(|last| last.sides());
-        let mut voting = sides.filter_map(|side| side.get(&server)?.incarnation);
-        voting
+        self.configuration
+            .iter()
+            .flat_map(|last| last.sides())
+            .filter_map(|side| side.get(&server)?.incarnation)
             .any(|incarnation| incarnation != own)
             .then_some("its vote still belongs to the incarnation that it has lost")
     }

@@ -80,11 +80,10 @@ impl Check for Succession {
 impl Succession {
     fn begin(&self, from: ServerId, to: ServerId, model: &ClusterModel) -> Option<Transfer> {
         let epoch = model.server(from).led_epoch()?;
-        let serving = model
+        let supporters = model
             .servers()
             .iter()
-            .filter(|it| it.leadership() == Some((from, epoch)));
-        let supporters = serving
+            .filter(|it| it.leadership() == Some((from, epoch)))
             .map(|it| it.id)
             .filter(|id| self.reaches(*id, [from, to]))
             .collect();

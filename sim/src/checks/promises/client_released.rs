@@ -37,9 +37,11 @@ impl Check for ClientReleased {
 }
 
 fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
-    let connections = run.connections.all.iter();
-    for connection in
-        connections.filter(|it| cause.servers == [it.server] && cause.voters != [it.server])
+    for connection in run
+        .connections
+        .all
+        .iter()
+        .filter(|it| cause.servers == [it.server] && cause.voters != [it.server])
     {
         let Some((due_ns, condition)) = release_due(run, cause, connection.timeout_ms) else {
             break;

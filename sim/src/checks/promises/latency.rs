@@ -150,13 +150,16 @@ fn check_disk_wait(
         return;
     }
     let is_only_cause = run.causes_at(due_ns, notice_ms).len() == 1;
-    let mut earlier = run.causes.iter().take_while(|it| it.start_ns <= due_ns);
-    let may_lack_space = earlier.any(|it| {
-        matches!(
-            it.kind,
-            CauseKind::Fault(Fault::DiskFull { .. }) | CauseKind::Action(_)
-        )
-    });
+    let may_lack_space = run
+        .causes
+        .iter()
+        .take_while(|it| it.start_ns <= due_ns)
+        .any(|it| {
+            matches!(
+                it.kind,
+                CauseKind::Fault(Fault::DiskFull { .. }) | CauseKind::Action(_)
+            )
+        });
     let writes = run.log.sizes_during(behind_ns..due_ns);
     let lag_bytes: u64 = writes.map(|bytes| bytes + LAG_BYTES_PER_WRITE).sum();
     let exemptions = run.rollback

@@ -35,10 +35,12 @@ impl Check for SessionKept {
 }
 
 fn check_expiry(run: &ClientView<'_>, connection: &ClientConnection, findings: &mut Findings) {
-    let released_ns = run.connections.released_ns.get(&connection.session);
-    let alive_ns = released_ns.map_or(run.end_ns, |ns| run.end_ns.min(*ns));
-    let expired_ns = run.expired_ns(connection);
-    let expired_ns = expired_ns.filter(|ns| *ns < alive_ns);
+    let alive_ns = run
+        .connections
+        .released_ns
+        .get(&connection.session)
+        .map_or(run.end_ns, |ns| run.end_ns.min(*ns));
+    let expired_ns = run.expired_ns(connection).filter(|ns| *ns < alive_ns);
     if expired_ns.is_none() && run.began_ns(connection) >= alive_ns {
         return;
     }
@@ -84,11 +86,15 @@ fn can_reconnect(run: &ClientView<'_>, connection: &ClientConnection, causes: &[
         .iter()
         .any(|it| matches!(it.kind, CauseKind::Action(_)));
     let is_unaffected = |server: u32| {
-        let mut faults = causes.iter().filter(|it| it.kind != CauseKind::Bootstrap);
         !is_operated
-            && faults.all(|it| {
-                outlasts_failover && it.voters.len() >= 3 && !it.servers.contains(&(server as u16))
-            })
+            && causes
+                .iter()
+                .filter(|it| it.kind != CauseKind::Bootstrap)
+                .all(|it| {
+                    outlasts_failover
+                        && it.voters.len() >= 3
+                        && !it.servers.contains(&(server as u16))
+                })
     };
     (0..).zip(clients_of(run.scenario)).any(|(number, client)| {
         connection.address.as_deref() == Some(&client_ip(number).to_string())

@@ -95,8 +95,11 @@ impl PrimaryOrder {
             *seen = (zxid, by);
         }
         // The leader of the next epoch determines which transactions of this epoch survive.
-        let mut later = self.histories.range((Excluded(zxid.epoch()), Unbounded));
-        if let Some((epoch, (last, leader))) = later.next() {
+        if let Some((epoch, (last, leader))) = self
+            .histories
+            .range((Excluded(zxid.epoch()), Unbounded))
+            .next()
+        {
             findings.require(Invariant::GlobalPrimaryOrder, zxid <= *last, || evidence![
                 by => "delivered zxid {zxid}, which the leader of epoch {epoch} does not have",
                 leader => "was established with a history that ends at zxid {last}",

@@ -154,8 +154,10 @@ impl MemoryAudit {
     ) {
         let usage = socket.usage();
         let is_kept = is_reading(socket, process);
-        let requests = socket.conn().and_then(|conn| self.requests.get(&conn));
-        let pending = requests.map_or(0..=0, RequestSizes::total);
+        let pending = socket
+            .conn()
+            .and_then(|conn| self.requests.get(&conn))
+            .map_or(0..=0, RequestSizes::total);
         let input = if is_kept {
             socket.input.unhandled_bytes + pending.start()
         } else {

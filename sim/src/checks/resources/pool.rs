@@ -68,21 +68,24 @@ impl<'a> Pool<'a> {
 
     /// True if the pool is full, or if some client waits for memory that it need not get.
     pub fn is_short(&self) -> bool {
-        let mut needs = self
-            .process
-            .client_sockets
-            .all
-            .values()
-            .filter_map(|it| need_of(it, self.process));
-        self.free_bytes() <= self.charges[Use::Overdraft] || needs.any(|need| !self.has_room(need))
+        self.free_bytes() <= self.charges[Use::Overdraft]
+            || self
+                .process
+                .client_sockets
+                .all
+                .values()
+                .filter_map(|it| need_of(it, self.process))
+                .any(|need| !self.has_room(need))
     }
 
     /// The connections to which a lack of memory applies backpressure: those with unread output.
     pub fn under_backpressure(&self) -> impl Iterator<Item = ConnId> {
         let stops_readers = self.charges[Use::Overdraft] > 0
             || !self.has_room(Need::Response(self.allowances.pool_bytes / 32));
-        let sockets = self.process.client_sockets.all.values();
-        sockets
+        self.process
+            .client_sockets
+            .all
+            .values()
             .take_while(move |_| stops_readers)
             .filter(|it| it.output.unsent_bytes > 0)
             .filter_map(ClientSocket::conn)

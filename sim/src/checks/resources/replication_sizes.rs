@@ -57,11 +57,10 @@ impl ReplicationSizes {
     /// The least that must be charged, if each charge is rounded down by `rounding_bytes`.
     pub fn bytes_min(&self, sockets: &PeerSockets, rounding_bytes: usize) -> usize {
         let entries = self.entries.iter().map(|(_, bytes)| bytes).sum();
-        let links = sockets
+        sockets
             .all
             .values()
-            .map(|it| it.refused_bytes.saturating_sub(HANDSHAKE_BYTES));
-        links
+            .map(|it| it.refused_bytes.saturating_sub(HANDSHAKE_BYTES))
             .chain([entries])
             .map(|bytes| bytes.saturating_sub(rounding_bytes))
             .sum()
@@ -72,10 +71,13 @@ impl ReplicationSizes {
         let is_idle = self.logged.is_some()
             && self.logged == self.delivered
             && sockets.all.values().all(|it| it.refused_bytes == 0);
-        let kept = sockets
-            .all
-            .values()
-            .map(|it| KEPT_OUTPUT_BYTES.min(2 * it.write_bytes_max));
-        is_idle.then(|| IDLE_BYTES + kept.sum::<usize>())
+        is_idle.then(|| {
+            IDLE_BYTES
+                + sockets
+                    .all
+                    .values()
+                    .map(|it| KEPT_OUTPUT_BYTES.min(2 * it.write_bytes_max))
+                    .sum::<usize>()
+        })
     }
 }

@@ -179,8 +179,11 @@ struct Watcher {
 
 impl Watcher {
     fn bytes(&self) -> usize {
-        let requested = self.requested.values().flatten();
-        let requested = requested.map(|(path, kinds)| (path, kinds));
+        let requested = self
+            .requested
+            .values()
+            .flatten()
+            .map(|(path, kinds)| (path, kinds));
         let overhead = |kinds: u8| {
             if kinds & RECURSIVE == 0 {
                 OVERHEAD_BYTES
@@ -188,8 +191,10 @@ impl Watcher {
                 RECURSIVE_OVERHEAD_BYTES
             }
         };
-        let all = requested.chain(&self.watches);
-        all.map(|(path, kinds)| path.len() + overhead(*kinds)).sum()
+        requested
+            .chain(&self.watches)
+            .map(|(path, kinds)| path.len() + overhead(*kinds))
+            .sum()
     }
 
     /// The size of the paths whose watches can neither have fired nor have been removed.
@@ -197,11 +202,11 @@ impl Watcher {
         if connection.is_closed || !connection.pending.is_empty() {
             return 0;
         }
-        let lasting = self
-            .watches
+        self.watches
             .iter()
-            .filter(|(_, kinds)| **kinds & (PERSISTENT | RECURSIVE) != 0);
-        lasting.map(|(path, _)| path.len()).sum()
+            .filter(|(_, kinds)| **kinds & (PERSISTENT | RECURSIVE) != 0)
+            .map(|(path, _)| path.len())
+            .sum()
     }
 
     fn remove(&mut self, path: &str, kinds: u8) {

@@ -32,8 +32,13 @@ impl Check for BoundedLeaderWait {
         }
         let now = step.now.mono;
         let waited_ms = now.ms_since(*self.leaderless_since.get_or_insert(now));
-        let grants = model.process(seen).connections.served().values();
-        if let Some(first) = grants.min_by_key(|it| (it.is_read_only, it.timeout_ms)) {
+        if let Some(first) = model
+            .process(seen)
+            .connections
+            .served()
+            .values()
+            .min_by_key(|it| (it.is_read_only, it.timeout_ms))
+        {
             let exemptions = Exemption::ReadOnlyMode.when(first.is_read_only);
             let is_in_time = waited_ms <= first.timeout_ms * 2 / 3;
             findings.require_unless(Invariant::BoundedLeaderWait, exemptions, is_in_time, || {

@@ -43,17 +43,17 @@ impl Check for CurrentSync {
                     && let Some(sync) = connections.answered(conn)
                 {
                     let zxid = Zxid(header.zxid as u64);
-                    let missing = model
+                    let found = model
                         .log()
                         .next_after(zxid)
-                        .filter(|it| it.at_ns < sync.arrived_ns);
-                    let found = missing.map(|it| {
-                        seen.cite(format!(
+                        .filter(|it| it.at_ns < sync.arrived_ns)
+                        .map(|it| {
+                            seen.cite(format!(
                             "completes a sync (xid {}) at zxid {zxid}, but zxid {} was committed \
                              before it arrived",
                             sync.xid, it.zxid
                         ))
-                    });
+                        });
                     findings.forbid(Invariant::CurrentSync, found);
                 }
             }

@@ -34,8 +34,11 @@ impl Check for FinalExpiry {
             Fact::StepBegan(_) => {
                 while let Some(request) = self.denied.pop() {
                     let given = Password::given(request.password.as_deref());
-                    let open = model.sessions().open.get(&request.session);
-                    let has_ended = open.is_none_or(|it| it.password != Some(given));
+                    let has_ended = model
+                        .sessions()
+                        .open
+                        .get(&request.session)
+                        .is_none_or(|it| it.password != Some(given));
                     findings.require(Invariant::FinalExpiry, has_ended, || {
                         seen.cite(format!(
                             "reported session {:#x} as expired, but the expiry is not committed",

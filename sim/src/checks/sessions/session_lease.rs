@@ -31,8 +31,11 @@ impl Check for SessionLease {
         self.checked += expired.len();
         for &(session, _) in expired {
             let connections = &model.process(seen).connections;
-            let mut grants = connections.iter().filter_map(|it| it.grant);
-            if !grants.any(|it| it.session == session) {
+            if !connections
+                .iter()
+                .filter_map(|it| it.grant)
+                .any(|it| it.session == session)
+            {
                 continue;
             }
             let kept = connections

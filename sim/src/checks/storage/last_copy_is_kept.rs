@@ -114,8 +114,11 @@ impl LastCopyIsKept {
         if file.ends_with(UNFINISHED_SUFFIX) {
             return BTreeSet::new();
         }
-        let len = self.remaining.get(&(server, file.into()));
-        let len = len.copied().unwrap_or(usize::MAX);
+        let len = self
+            .remaining
+            .get(&(server, file.into()))
+            .copied()
+            .unwrap_or(usize::MAX);
         let read = |bytes: &[u8]| found_in(model.log(), &bytes[..len.min(bytes.len())]);
         let held = model
             .server(server)
@@ -135,10 +138,12 @@ fn found_in(log: &CommittedLog, bytes: &[u8]) -> BTreeSet<Zxid> {
             .collect();
     }
     let segment = Segment::read(bytes);
-    let intact = segment.payloads().filter_map(|(zxid, payload)| {
-        (log.get(zxid)?.hash == crc32fast::hash(&bytes[payload])).then_some(zxid)
-    });
-    intact.collect()
+    segment
+        .payloads()
+        .filter_map(|(zxid, payload)| {
+            (log.get(zxid)?.hash == crc32fast::hash(&bytes[payload])).then_some(zxid)
+        })
+        .collect()
 }
 
 #[cfg(test)]

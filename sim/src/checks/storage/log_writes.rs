@@ -50,9 +50,12 @@ impl LogWrites {
     fn read(&mut self, last: Zxid, disk: &dyn DiskView) {
         self.last = last;
         self.unacked.clear();
-        let files = disk.files().into_iter().rev().map(|(name, _)| name);
-        for file in
-            files.filter(|name| name.starts_with(LOG_PREFIX) && !name.ends_with(UNFINISHED_SUFFIX))
+        for file in disk
+            .files()
+            .into_iter()
+            .rev()
+            .map(|(name, _)| name)
+            .filter(|name| name.starts_with(LOG_PREFIX) && !name.ends_with(UNFINISHED_SUFFIX))
         {
             let segment = disk.inspect_visible(&file, Segment::read);
             if let Some(end) = segment.and_then(|segment| segment.end_of(last)) {
@@ -72,9 +75,11 @@ impl LogWrites {
         if zxid > self.last {
             return Some(format!("its log ends at zxid {}", self.last));
         }
-        let mut covered = self.unacked.range(..=zxid).map(|(_, write)| write);
-        if let Some((file, range)) =
-            covered.find(|(file, range)| !disk.is_durable(file, range.clone()))
+        if let Some((file, range)) = self
+            .unacked
+            .range(..=zxid)
+            .map(|(_, write)| write)
+            .find(|(file, range)| !disk.is_durable(file, range.clone()))
         {
             return Some(format!("bytes {range:?} of {file} are not durable"));
         }

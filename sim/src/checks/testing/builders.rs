@@ -84,8 +84,14 @@ pub fn configuration(zxid: Zxid, voters: &[u16]) -> Configuration {
         incarnation: Some(Incarnation::new(1)),
         ..MemberEntry::default()
     };
-    let members = voters.iter().map(|id| (ServerId(*id), member.clone()));
-    Configuration::first(zxid, EnsembleId::new(1), members.collect())
+    Configuration::first(
+        zxid,
+        EnsembleId::new(1),
+        voters
+            .iter()
+            .map(|id| (ServerId(*id), member.clone()))
+            .collect(),
+    )
 }
 
 pub fn configured(zxid: Zxid, voters: &[u16]) -> Event {

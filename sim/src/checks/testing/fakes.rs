@@ -94,8 +94,13 @@ impl Internals for FakeServer {
     }
 
     fn inventory(&self, tables: Tables) -> Inventory {
-        let entries = self.entries.iter().filter(|(it, _)| *it == tables);
-        Inventory(entries.map(|(_, owner)| ("table", *owner)).collect())
+        Inventory(
+            self.entries
+                .iter()
+                .filter(|(it, _)| *it == tables)
+                .map(|(_, owner)| ("table", *owner))
+                .collect(),
+        )
     }
 
     fn copy_database(&self) -> Database {

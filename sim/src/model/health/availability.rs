@@ -71,8 +71,9 @@ impl Availability {
         // A client notices a broken connection within its session timeout.
         let notice_ns = TIMEOUT_TICKS_MAX * self.bounds.tick_ms * NS_PER_MS + self.bounds.settle_ns;
         let is_intact = |since: u64| since <= connected || since + notice_ns <= self.tick_ns;
-        let intact = history.filter(|it| it.reachable_since.is_some_and(is_intact));
-        intact.and_then(|it| it.available_since)
+        history
+            .filter(|it| it.reachable_since.is_some_and(is_intact))
+            .and_then(|it| it.available_since)
     }
 
     /// Why a server need not serve a connection. `is_recent` judges when it became available.
@@ -156,8 +157,9 @@ impl Availability {
             since.is_some_and(|since| since + ns <= now_ns)
         };
         let is_linked_for = |a: ServerId, b: ServerId, ns: u64| {
-            let last = self.link_fault_ns.get(&(a, b));
-            last.is_none_or(|last| last + ns <= now_ns)
+            self.link_fault_ns
+                .get(&(a, b))
+                .is_none_or(|last| last + ns <= now_ns)
         };
         let follows = |server: ServerId, leader: ServerId| {
             let has_role = match servers[server].role() {

@@ -27,8 +27,12 @@ impl HealthyQuorum {
     pub fn healthy_since(&self) -> Option<u64> {
         let mut quorum_ns = 0;
         for set in &self.sets {
-            let members = set.intact.iter().filter_map(|id| self.members.get(id));
-            let mut all: Vec<u64> = members.copied().collect();
+            let mut all: Vec<u64> = set
+                .intact
+                .iter()
+                .filter_map(|id| self.members.get(id))
+                .copied()
+                .collect();
             all.sort_unstable();
             quorum_ns = quorum_ns.max(*all.get(set.needed - 1)?);
         }
@@ -82,8 +86,9 @@ impl HealthyQuorum {
             }
             group
         };
-        let mut groups = (0..all.len()).map(grow);
-        let group = groups.find(|group| self.is_met(|id| group.contains(&id)));
+        let group = (0..all.len())
+            .map(grow)
+            .find(|group| self.is_met(|id| group.contains(&id)));
         group.unwrap_or_default()
     }
 }

@@ -20,8 +20,10 @@ impl Machines {
     }
 
     pub fn link_faults(&self, a: ServerId, b: ServerId) -> impl Iterator<Item = LinkFault> {
-        let links = self.now[&a.0].links.iter();
-        links.filter_map(move |(other, fault)| (*other == b.0).then_some(*fault))
+        self.now[&a.0]
+            .links
+            .iter()
+            .filter_map(move |(other, fault)| (*other == b.0).then_some(*fault))
     }
 
     /// Begins a tick with the effects of the nemesis's faults, and returns them.
@@ -70,8 +72,10 @@ impl Machines {
         };
         let ids: Vec<u16> = self.now.keys().copied().collect();
         for (id, health) in &mut self.now {
-            let others = ids.iter().filter(|other| *other != id);
-            let unresolved = others.filter(|other| !knows(*id, **other) || !knows(**other, *id));
+            let unresolved = ids
+                .iter()
+                .filter(|other| *other != id)
+                .filter(|other| !knows(*id, **other) || !knows(**other, *id));
             for other in unresolved {
                 exemptions.grant(Exemption::NameOutage);
                 health.links.insert((*other, LinkFault::Unresolved));

@@ -106,11 +106,14 @@ impl Conductor {
         let stop = Stop::new();
         let client_results = Arc::default();
         let clients = builder.clients(client_main, &stop, &client_results);
-        let setups = config::clients_of(&scenario).into_iter();
         let near: Vec<_> = clients
             .iter()
             .copied()
-            .zip(setups.map(|setup| setup.near))
+            .zip(
+                config::clients_of(&scenario)
+                    .into_iter()
+                    .map(|setup| setup.near),
+            )
             .collect();
         scenario.set_latencies(&world, &servers, &near);
         builder.set_bandwidths(&servers);
@@ -267,8 +270,12 @@ impl Conductor {
         let running = self.nemesis.heal(&mut self.injector);
         self.injector.heal();
         let desired = self.stream.model().deployment().desired.clone();
-        let survivors = desired.members().filter(|id| running.contains(&id.0));
-        Some(survivors.collect())
+        Some(
+            desired
+                .members()
+                .filter(|id| running.contains(&id.0))
+                .collect(),
+        )
     }
 
     /// Waits, after all clients have finished, until their sessions and expiring nodes must be

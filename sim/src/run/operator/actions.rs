@@ -148,8 +148,10 @@ impl Situation<'_> {
 
     /// The machines that are not members, in random order.
     fn outsiders(&mut self) -> Vec<ServerId> {
-        let machines = (1..=self.scenario.cluster.servers()).map(ServerId);
-        let outsiders: Vec<ServerId> = machines.filter(|id| !self.current.contains(*id)).collect();
+        let outsiders: Vec<ServerId> = (1..=self.scenario.cluster.servers())
+            .map(ServerId)
+            .filter(|id| !self.current.contains(*id))
+            .collect();
         self.shuffled(outsiders)
     }
 
@@ -298,8 +300,9 @@ impl Situation<'_> {
             let mut file = self.planned.current_file(server);
             // The file of a new server need not list every member, so sometimes list only one.
             if self.rng.chance(400) {
-                let mut running = self.shuffled(self.current.voters.clone()).into_iter();
-                let known = running
+                let known = self
+                    .shuffled(self.current.voters.clone())
+                    .into_iter()
                     .find(|id| !absent.contains(id))
                     .expect("a quorum is running");
                 file.lines.retain(|id, _| [server, known].contains(id));
@@ -410,11 +413,15 @@ impl Situation<'_> {
         if lone.is_none() || file.standalone_enabled {
             return Ok(self.restart(server, Step::Wipe(server)).into());
         }
-        let mut others = self.current.voters.iter().copied();
-        let witness = others.find(|id| {
-            *id != server && self.model.server(*id).serves() && self.nemesis.is_reachable(id.0)
-        });
-        let witness = witness.ok_or(Obstacle::Temporary("no member is reachable"))?;
+        let witness = self
+            .current
+            .voters
+            .iter()
+            .copied()
+            .find(|id| {
+                *id != server && self.model.server(*id).serves() && self.nemesis.is_reachable(id.0)
+            })
+            .ok_or(Obstacle::Temporary("no member is reachable"))?;
         let mut steps = vec![
             Step::Stop(server),
             Step::Write(server, file),
@@ -512,8 +519,12 @@ impl Situation<'_> {
         steps.push(Step::AwaitServing(server, election_ms / 2));
         steps.extend(self.reinstate(server));
         // A member that has lost its disk in the meantime may have joined the new ensemble.
-        let others = self.current.members().filter(|id| *id != server);
-        steps.extend(others.map(Step::ResetIfInOtherEnsemble));
+        steps.extend(
+            self.current
+                .members()
+                .filter(|id| *id != server)
+                .map(Step::ResetIfInOtherEnsemble),
+        );
         Ok(steps)
     }
 
@@ -583,8 +594,11 @@ impl Situation<'_> {
             }
         }
         // A removed server that is still running keeps the previous release until it restarts.
-        let outsiders = self.outsiders().into_iter();
-        steps.extend(outsiders.map(|server| Step::Install(server, FeatureLevel::LATEST)));
+        steps.extend(
+            self.outsiders()
+                .into_iter()
+                .map(|server| Step::Install(server, FeatureLevel::LATEST)),
+        );
         steps.push(Step::RaiseLevel(2 * READY_MS_MAX));
         steps
     }

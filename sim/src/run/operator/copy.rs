@@ -69,14 +69,16 @@ impl RestoredCopy {
         let builder = original.for_copy(deployment);
         let world = &original.world;
         let [high, low] = serial.to_be_bytes();
-        let machines = disks.map(|(server, disk)| Machine {
-            server,
-            name: format!("copy{serial}.{server}"),
-            ip: IpAddr::from([11, high, low, server.0 as u8]),
-            signals: Default::default(),
-            image: disk.map(|host| world.disk(host).image()),
-        });
-        let hosts: Vec<HostId> = machines.map(|machine| builder.server(machine)).collect();
+        let hosts: Vec<HostId> = disks
+            .map(|(server, disk)| Machine {
+                server,
+                name: format!("copy{serial}.{server}"),
+                ip: IpAddr::from([11, high, low, server.0 as u8]),
+                signals: Default::default(),
+                image: disk.map(|host| world.disk(host).image()),
+            })
+            .map(|machine| builder.server(machine))
+            .collect();
         hosts.iter().for_each(|host| world.start(*host));
         RestoredCopy {
             original: original.clone(),

@@ -279,8 +279,12 @@ impl Operator {
     /// Begins or skips the next action. Returns false if there is nothing to do yet.
     fn begin_action(&mut self, controls: &mut Controls<'_>) -> bool {
         let now_ns = self.now_ns();
-        let next = self.plan.front().copied();
-        let Some(planned) = next.filter(|planned| self.due_ns(planned) <= now_ns) else {
+        let Some(planned) = self
+            .plan
+            .front()
+            .copied()
+            .filter(|planned| self.due_ns(planned) <= now_ns)
+        else {
             return false;
         };
         let kind = planned.action.kind();

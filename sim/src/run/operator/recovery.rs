@@ -36,8 +36,10 @@ impl Operator {
         let mut others: Vec<ServerId> = desired.members().filter(|id| *id != survivor).collect();
         rng.shuffle(&mut others);
 
-        let machines = (1..=scenario.cluster.servers()).map(ServerId);
-        let mut steps: Vec<Step> = machines.map(Step::Stop).collect();
+        let mut steps: Vec<Step> = (1..=scenario.cluster.servers())
+            .map(ServerId)
+            .map(Step::Stop)
+            .collect();
         steps.extend(voters[..lost].iter().copied().map(Step::Wipe));
         steps.extend(desired.members().map(Step::UpdateFile));
         steps.push(Step::SetRecovering(Some(survivor)));

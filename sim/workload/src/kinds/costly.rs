@@ -305,12 +305,15 @@ impl Trial {
             scheme: Some("digest".into()),
             auth: Some(credential.into()),
         };
-        let all = others.chain([if self.uses_quota() {
-            SUPER_CREDENTIALS.into()
-        } else {
-            format!("{}:{}", USER.0, USER.1)
-        }]);
-        all.map(packet).map(Request::Auth).collect()
+        others
+            .chain([if self.uses_quota() {
+                SUPER_CREDENTIALS.into()
+            } else {
+                format!("{}:{}", USER.0, USER.1)
+            }])
+            .map(packet)
+            .map(Request::Auth)
+            .collect()
     }
 
     /// Returns the requests that create the nodes. Only the last entry of the parent's ACL matches
@@ -321,16 +324,20 @@ impl Trial {
             0 => requests::acl(perms::ALL, "ip", &format!("192.0.2.{n}/{padding}32")),
             _ => requests::acl(perms::ALL, "digest", &format!("{padding}:{n}")),
         };
-        let entries = (0..self.shape.size(Size::AclEntries)).map(entry);
-        let acl = entries.chain([own_acl()]).collect();
+        let acl = (0..self.shape.size(Size::AclEntries))
+            .map(entry)
+            .chain([own_acl()])
+            .collect();
         let above = self.chain[..self.chain.len() - 1]
             .iter()
-            .chain(self.uses_quota().then_some(&self.quota));
-        let above = above.map(|path| creation(path, vec![own_acl()], false));
+            .chain(self.uses_quota().then_some(&self.quota))
+            .map(|path| creation(path, vec![own_acl()], false));
         let children = 0..self.shape.size(Size::Children);
         let children = children.map(|n| creation(&self.child(n), vec![own_acl()], true));
-        let all = above.chain([creation(self.parent(), acl, false)]);
-        let all: Vec<MultiOp> = all.chain(children).collect();
+        let all: Vec<MultiOp> = above
+            .chain([creation(self.parent(), acl, false)])
+            .chain(children)
+            .collect();
         let multi = |ops: &[MultiOp]| requests::multi(ops.to_vec());
         let recursive = requests::add_watch(&self.chain[0], AddWatchMode::PersistentRecursive);
         all.chunks(SETUP_OPS)

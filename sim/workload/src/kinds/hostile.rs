@@ -496,8 +496,10 @@ fn completed(in_flight: &mut VecDeque<SentRequest>, frame: &[u8]) -> Checked<Opt
             .position(|request| request.xid == header.xid),
         _ => Some(0),
     };
-    let request = at.and_then(|at| in_flight.remove(at));
-    let Some(request) = request.filter(|request| request.xid == header.xid) else {
+    let Some(request) = at
+        .and_then(|at| in_flight.remove(at))
+        .filter(|request| request.xid == header.xid)
+    else {
         return Err(format!(
             "sent {header:?}, which is not the response to the oldest request"
         ));
@@ -632,8 +634,10 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode])
         30..40 => (failing_multi(many(actor, 500), &Bytes::new()), &[Ok]),
         40..50 => {
             let mut list = || -> Vec<Arc<str>> {
-                let missing = (0..many(actor, 1000)).map(|i| format!("{MISSING}{i}").into());
-                missing.chain([existing.into()]).collect()
+                (0..many(actor, 1000))
+                    .map(|i| format!("{MISSING}{i}").into())
+                    .chain([existing.into()])
+                    .collect()
             };
             let lists = SetWatches {
                 data: list(),

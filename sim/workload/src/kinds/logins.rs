@@ -142,8 +142,9 @@ impl<R: Runtime> Visit<'_, R> {
 
     async fn request_nonce(&mut self) -> Result<String, Interruption> {
         let challenge = self.send_token("", ErrorCode::Ok).await?;
-        let mut fields = challenge.split(',');
-        let nonce = fields.find_map(|field| field.strip_prefix("nonce=\"")?.strip_suffix('"'));
+        let nonce = challenge
+            .split(',')
+            .find_map(|field| field.strip_prefix("nonce=\"")?.strip_suffix('"'));
         nonce.map(String::from).ok_or_else(|| {
             Interruption::Violation(format!("sent a challenge without a nonce: `{challenge}`"))
         })
@@ -211,8 +212,11 @@ impl<R: Runtime> Visit<'_, R> {
             hostile::next_frame(read).await.transpose()
         };
         let timeout_ms = self.actor.spec.timeout_ms.into();
-        let reply = self.limit.run(timeout_ms, round_trip).await.flatten();
-        let reply = reply
+        let reply = self
+            .limit
+            .run(timeout_ms, round_trip)
+            .await
+            .flatten()
             .ok_or(Interruption::Lost)?
             .map_err(Interruption::Violation)?;
         let (header, body) = ReplyHeader::split(&reply)
@@ -253,8 +257,8 @@ impl Login {
         ];
         let quoted = quoted
             .into_iter()
-            .chain(self.acts_as.map(|id| ("authzid", id)));
-        let quoted = quoted.map(|(key, value)| format!("{key}=\"{}\"", value.replace('"', "\\\"")));
+            .chain(self.acts_as.map(|id| ("authzid", id)))
+            .map(|(key, value)| format!("{key}=\"{}\"", value.replace('"', "\\\"")));
         format!(
             "charset=utf-8,{},nc={:08x},response={},qop=auth",
             Vec::from_iter(quoted).join(","),

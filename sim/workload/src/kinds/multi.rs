@@ -61,9 +61,10 @@ fn generate<R: Runtime>(
     let next = format!("{NUMBERED}/n-");
     let value = actor.value();
     if numbered.len() > NUMBERED_MAX {
-        let ops = numbered.drain(..NUMBERED_MAX / 2);
         return vec![requests::multi(
-            ops.map(|p| requests::op_delete(&p, requests::ANY))
+            numbered
+                .drain(..NUMBERED_MAX / 2)
+                .map(|p| requests::op_delete(&p, requests::ANY))
                 .collect(),
         )];
     }

@@ -87,8 +87,9 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             continue;
         };
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
-        let generated = (0..depth).map(|_| generate(actor, &root, [&limits, &usage], &mut nodes));
-        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
+        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = (0..depth)
+            .map(|_| generate(actor, &root, [&limits, &usage], &mut nodes))
+            .unzip();
         let low_disk_ns = actor.recorder.low_disk_until_ns();
         let outcomes = actor.submit_all(pipeline.clone()).await;
         // If the outcome of a request is unknown, the state of the nodes is unknown too.
@@ -210,8 +211,12 @@ fn generate<R: Runtime>(
             (requests::all_children_number(root), number)
         }
         (20..30, _) => {
-            let ephemeral = nodes.children.iter().filter(|(_, (_, is))| *is);
-            let paths = ephemeral.map(|(path, _)| path.clone()).collect();
+            let paths = nodes
+                .children
+                .iter()
+                .filter(|(_, (_, is))| *is)
+                .map(|(path, _)| path.clone())
+                .collect();
             (
                 requests::own_ephemerals(&format!("{root}/")),
                 Expected::Paths(paths),

@@ -64,16 +64,21 @@ impl Cluster {
 
     pub fn boot(&mut self, me: ServerId) {
         self.processes += 1;
-        let dir = self.dir.path().join(me.to_string());
-        let dir = dir.to_str().expect("a plain name").to_owned();
+        let dir = self
+            .dir
+            .path()
+            .join(me.to_string())
+            .to_str()
+            .expect("a plain name")
+            .to_owned();
         let client = self.clients[&me];
         let peer = self.peers[&me];
         let host_config = HostConfig::new(me, client, Some(peer), dir);
-        let lines = self
+        let lines: Vec<String> = self
             .peers
             .iter()
-            .map(|(id, addr)| format!("server.{id}={addr}:1"));
-        let lines: Vec<String> = lines.collect();
+            .map(|(id, addr)| format!("server.{id}={addr}:1"))
+            .collect();
         let members = Members::parse(lines.iter().map(String::as_str)).expect("valid lines");
         let peer = Server::new(config(me, members, self.processes << 20));
         let rt = self.rt.clone();

@@ -26,8 +26,10 @@ const UNRELIABLE: ConnectionFaults = ConnectionFaults {
 
 /// Assigns server ids from 1.
 pub fn numbered(addrs: Vec<SocketAddr>) -> Vec<Server> {
-    let servers = (1..).zip(addrs).map(|(id, addr)| Server { id, addr });
-    servers.collect()
+    (1..)
+        .zip(addrs)
+        .map(|(id, addr)| Server { id, addr })
+        .collect()
 }
 
 /// Returns a recorder whose header has the settings of [`Cluster`].
@@ -123,11 +125,15 @@ fn check_shape(history: &History) {
 }
 
 fn sessions(history: &History, wanted: impl Fn(&SessionEvent) -> bool) -> usize {
-    let events = history.records.iter().filter_map(|r| match &r.body {
-        Body::Session(event) => Some(event),
-        _ => None,
-    });
-    events.filter(|event| wanted(event)).count()
+    history
+        .records
+        .iter()
+        .filter_map(|r| match &r.body {
+            Body::Session(event) => Some(event),
+            _ => None,
+        })
+        .filter(|event| wanted(event))
+        .count()
 }
 
 #[tokio::test]

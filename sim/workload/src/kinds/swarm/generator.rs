@@ -220,8 +220,10 @@ impl Generator {
     /// The nodes that must exist before the first step, parents first.
     pub(super) fn parents(&self) -> Vec<String> {
         let path = &self.bulk_parent;
-        let ends = path.match_indices('/').skip(1).map(|(at, _)| at);
-        ends.chain([path.len()])
+        path.match_indices('/')
+            .skip(1)
+            .map(|(at, _)| at)
+            .chain([path.len()])
             .map(|end| path[..end].to_owned())
             .collect()
     }
