@@ -274,16 +274,16 @@ impl System for Gamekeeper {
         // The checker finds a violation in the history only after the run. Other checks end the run.
         let last_ns = outcome
             .citations()
-            .filter(|it| {
+            .filter(|citation| {
                 matches!(
-                    it.source,
+                    citation.source,
                     Source::Client {
                         record: Some(_),
                         ..
                     }
                 )
             })
-            .map(|it| it.time)
+            .map(|citation| citation.time)
             .max();
         matches!(outcome.verdict, Verdict::Invalid { .. })
             .then(|| last_ns.unwrap_or(outcome.virtual_ns))

@@ -115,7 +115,7 @@ fn report(system: &Gamekeeper, scenario: &Scenario, run: &Run) -> String {
         replay += &format!(" -p {package}");
     }
     // The test harness names each thread after its test.
-    if let Some(test) = thread::current().name().filter(|it| *it != "main") {
+    if let Some(test) = thread::current().name().filter(|name| *name != "main") {
         replay += &format!(" -- --include-ignored --exact {test}");
         name += &format!("-{}", test.replace("::", "-"));
     }

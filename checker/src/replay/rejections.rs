@@ -128,7 +128,10 @@ fn may_reject(
             }
             // Gamekeeper limits the memory for watches.
             op if sets_watch(op) => {
-                let mut watches = prepared.requests.iter().filter(|it| sets_watch(it.op));
+                let mut watches = prepared
+                    .requests
+                    .iter()
+                    .filter(|request| sets_watch(request.op));
                 is_gamekeeper && watches.nth(WATCHES_ALWAYS_ALLOWED).is_some()
             }
             _ => false,

@@ -56,7 +56,7 @@ impl Registration {
     /// All checks, in the order of [`Invariant`]. The linker's order must not decide a verdict.
     pub fn all() -> Vec<&'static Registration> {
         let mut all = Vec::from_iter(inventory::iter::<Registration>);
-        all.sort_by_key(|it| (it.invariants.iter().min(), (it.name)()));
+        all.sort_by_key(|check| (check.invariants.iter().min(), (check.name)()));
         all
     }
 }
@@ -71,7 +71,11 @@ mod tests {
     fn only_the_invariant_of_the_supervisor_has_no_check() {
         let checks = Registration::all();
         let mut unchecked = Invariant::ALL.to_vec();
-        unchecked.retain(|invariant| !checks.iter().any(|it| it.invariants.contains(invariant)));
+        unchecked.retain(|invariant| {
+            !checks
+                .iter()
+                .any(|check| check.invariants.contains(invariant))
+        });
         assert_eq!(unchecked, [Invariant::Termination]);
     }
 
@@ -79,9 +83,11 @@ mod tests {
     fn read_code(path: &Path) -> String {
         if path.is_dir() {
             let entries = fs::read_dir(path).unwrap();
-            return entries.map(|it| read_code(&it.unwrap().path())).collect();
+            return entries
+                .map(|entry| read_code(&entry.unwrap().path()))
+                .collect();
         }
-        if path.extension().is_none_or(|it| it != "rs") {
+        if path.extension().is_none_or(|extension| extension != "rs") {
             return String::new();
         }
         let source = fs::read_to_string(path).unwrap();
@@ -99,7 +105,7 @@ mod tests {
         // No script can violate `Termination`, which the supervisor raises and tests.
         for invariant in Invariant::ALL
             .iter()
-            .filter(|it| **it != Invariant::Termination)
+            .filter(|invariant| **invariant != Invariant::Termination)
         {
             for assertion in ["assert_violates", "assert_holds"] {
                 missing.push(format!("{assertion}(Invariant::{invariant:?})"));

@@ -25,7 +25,7 @@ type Instances = Vec<Option<Box<dyn Check>>>;
 fn instantiate(checks: &[&Registration], lifetime: Lifetime) -> Instances {
     checks
         .iter()
-        .map(|it| (it.lifetime == lifetime).then(it.create))
+        .map(|check| (check.lifetime == lifetime).then(check.create))
         .collect()
 }
 

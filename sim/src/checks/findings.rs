@@ -173,7 +173,7 @@ impl Findings {
                     .iter()
                     .zip(counts.exempt)
                     .filter(|(_, count)| *count > 0)
-                    .map(|(it, count)| (format!("{it:?}"), count))
+                    .map(|(exemption, count)| (format!("{exemption:?}"), count))
                     .collect(),
             };
             if evaluations != Evaluations::default() {

@@ -88,7 +88,7 @@ impl Pipeline {
             } => {
                 let is_first = self
                     .connection(by, conn)
-                    .is_some_and(|it| it.frames_received == 0);
+                    .is_some_and(|connection| connection.frames_received == 0);
                 let frame = &ClientFrame::new(frame, is_first);
                 self.emit(
                     by,
@@ -125,7 +125,7 @@ impl Pipeline {
                 Output::ClientSend { conn, ref frame } => {
                     let is_first = self
                         .connection(by, conn)
-                        .is_some_and(|it| it.frames_sent == 0);
+                        .is_some_and(|connection| connection.frames_sent == 0);
                     let frame = &ServerFrame::new(frame, is_first);
                     self.emit(by, Fact::Response { step, conn, frame });
                 }

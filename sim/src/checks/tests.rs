@@ -14,7 +14,7 @@ use gamekeeper_core::txn::Txn;
 #[test]
 fn correct_run_with_two_leaders_violates_nothing() {
     let mut checks = Registration::all();
-    checks.retain(|it| it.lifetime == Lifetime::Ensemble);
+    checks.retain(|check| check.lifetime == Lifetime::Ensemble);
     let mut script = Script::new(checks, |_| ());
     let history = [z(1, 1), z(1, 2), z(2, 1)];
     let [first, second, third] = history;

@@ -76,8 +76,8 @@ pub fn named_by(text: &str) -> Vec<Subject<'_>> {
         subjects.extend(
             PARTS
                 .iter()
-                .filter(|it| it.words.contains(&word))
-                .map(|it| Subject::Local(it.name)),
+                .filter(|part| part.words.contains(&word))
+                .map(|part| Subject::Local(part.name)),
         );
     }
     subjects
@@ -101,15 +101,17 @@ pub fn changed_by(text: &str) -> Vec<Subject<'_>> {
     }
     PARTS
         .iter()
-        .filter(|part| part.events.iter().any(|it| text.starts_with(it)))
-        .map(|it| Subject::Local(it.name))
+        .filter(|part| part.events.iter().any(|prefix| text.starts_with(prefix)))
+        .map(|part| Subject::Local(part.name))
         .collect()
 }
 
 /// Every transaction names its session, but only opening and closing change that session. Creating
 /// or deleting a znode also changes its parent.
 fn changed_by_transaction(text: &str) -> Vec<Subject<'_>> {
-    let change = text.split_once(" (session ").map_or(text, |(it, _)| it);
+    let change = text
+        .split_once(" (session ")
+        .map_or(text, |(before, _)| before);
     let is_of_session = change.contains("reattach session") || change.contains("close session");
     let mut names = Vec::from_iter(names_in(if is_of_session { text } else { change }));
     if change.contains("create /") || change.contains("delete /") {
@@ -136,7 +138,7 @@ mod tests {
     fn explains(event: &str, verdict: &str) -> bool {
         changed_by(event)
             .iter()
-            .any(|it| named_by(verdict).contains(it))
+            .any(|subject| named_by(verdict).contains(subject))
     }
 
     #[test]

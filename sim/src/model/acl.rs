@@ -24,7 +24,7 @@ fn is_in_network(address: &str, network: &str) -> bool {
     let Some((base, prefix_bits)) = network.split_once('/') else {
         return address
             .parse::<IpAddr>()
-            .is_ok_and(|it| network.parse() == Ok(it));
+            .is_ok_and(|ip| network.parse() == Ok(ip));
     };
     let common_bits = match (address.parse(), base.parse()) {
         (Ok(IpAddr::V4(a)), Ok(IpAddr::V4(b))) => (a.to_bits() ^ b.to_bits()).leading_zeros(),

@@ -238,7 +238,9 @@ impl Causes {
     /// explains nothing.
     fn record_exit(&mut self, now_ns: u64, server: u16) {
         let mut latest_first = self.all.iter_mut().rev();
-        if let Some(cause) = latest_first.find(|it| it.exits_left > 0 && it.servers == [server]) {
+        if let Some(cause) =
+            latest_first.find(|cause| cause.exits_left > 0 && cause.servers == [server])
+        {
             cause.exits_left -= 1;
             cause.end_ns = cause.end_ns.max(now_ns + self.restart_ns);
         }
@@ -271,7 +273,7 @@ mod tests {
         causes.record_exit(110, 1);
         causes.record_exit(500, 1);
         assert_eq!(
-            Vec::from_iter(causes.all().iter().map(|it| it.end_ns)),
+            Vec::from_iter(causes.all().iter().map(|cause| cause.end_ns)),
             [0, 20, 110]
         );
     }

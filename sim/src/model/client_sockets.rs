@@ -50,7 +50,9 @@ impl ClientSockets {
                 self.all.insert(socket, ClientSocket::new(addr));
             }
             Fact::Input(&Input::ClientOpened { conn, addr }) => {
-                if let Some((id, socket)) = self.all.iter_mut().rfind(|(_, it)| it.addr == addr) {
+                if let Some((id, socket)) =
+                    self.all.iter_mut().rfind(|(_, socket)| socket.addr == addr)
+                {
                     socket.opened = Some((conn, setup.pool.account(conn, addr.ip())));
                     self.by_conn.insert(conn, *id);
                 }
@@ -64,8 +66,8 @@ impl ClientSockets {
                     let (_, buffer_bytes_max) = setup.host.read_buffer_bytes;
                     socket.input.read(space, data, buffer_bytes_max);
                     let connection = socket.conn().and_then(|conn| connections.get(conn));
-                    let may_spill =
-                        socket.output.was_blocked || connection.is_some_and(|it| it.is_paused);
+                    let may_spill = socket.output.was_blocked
+                        || connection.is_some_and(|connection| connection.is_paused);
                     socket.input.has_spilled |= may_spill && socket.usage()[Use::Spills] > 0;
                     self.request_bytes_max = self
                         .request_bytes_max
@@ -73,28 +75,34 @@ impl ClientSockets {
                 }
             }
             Fact::Request { conn, frame, .. } => {
-                self.update_conn(conn, |it| it.input.hand_over(frame.bytes.len()))
+                self.update_conn(conn, |socket| socket.input.hand_over(frame.bytes.len()))
             }
             Fact::Input(&Input::ClientPing { conn }) => {
-                self.update_conn(conn, |it| it.input.hand_over_ping())
+                self.update_conn(conn, |socket| socket.input.hand_over_ping())
             }
-            Fact::Input(&Input::ClientActive { conn }) => self.update_conn(conn, |it| {
-                it.input.confirms_activity = take(&mut it.input.has_arrival)
+            Fact::Input(&Input::ClientActive { conn }) => self.update_conn(conn, |socket| {
+                socket.input.confirms_activity = take(&mut socket.input.has_arrival)
             }),
             Fact::Response { conn, frame, .. } => {
                 self.response_bytes_max = self.response_bytes_max.max(frame.bytes.len());
-                self.update_conn(conn, |it| it.output.stage(frame.bytes.len()));
+                self.update_conn(conn, |socket| socket.output.stage(frame.bytes.len()));
             }
             Fact::Output(_, &Output::ClientGate { conn, .. }) => {
-                self.update_conn(conn, |it| it.output.was_blocked = true)
+                self.update_conn(conn, |socket| socket.output.was_blocked = true)
             }
             Fact::SocketWritten {
                 socket,
                 offered,
                 accepted,
-            } => self.update(socket, |it| it.output.write(offered, accepted.len())),
-            Fact::ReaderClosed(socket) => self.update(socket, |it| it.input.is_closed = true),
-            Fact::WriterClosed(socket) => self.update(socket, |it| it.output.is_closed = true),
+            } => self.update(socket, |socket| {
+                socket.output.write(offered, accepted.len())
+            }),
+            Fact::ReaderClosed(socket) => {
+                self.update(socket, |socket| socket.input.is_closed = true)
+            }
+            Fact::WriterClosed(socket) => {
+                self.update(socket, |socket| socket.output.is_closed = true)
+            }
             Fact::Idle => self.forget_released(),
             _ => {}
         }
@@ -148,7 +156,7 @@ impl ClientSocket {
     pub fn name(&self) -> String {
         format!(
             "connection {} from {}",
-            self.conn().map_or(0, |it| it.0),
+            self.conn().map_or(0, |conn| conn.0),
             self.addr
         )
     }
@@ -225,7 +233,7 @@ impl SocketInput {
         if let Some(at) = self
             .unhandled_frames
             .iter()
-            .position(|it| it.bytes == PING_BYTES)
+            .position(|frame| frame.bytes == PING_BYTES)
         {
             self.unhandled_frames.remove(at);
         }

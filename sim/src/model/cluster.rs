@@ -146,7 +146,7 @@ impl ClusterModel {
         );
         self.sessions.tick(now_ns, &self.health.availability);
         self.lost_connections
-            .extend(tick.lost.iter().filter(|it| !self.log.has_moved(it)));
+            .extend(tick.lost.iter().filter(|lost| !self.log.has_moved(lost)));
     }
 
     fn replace_disk(&mut self, server: ServerId) {

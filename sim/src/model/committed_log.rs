@@ -56,7 +56,7 @@ impl CommittedLog {
     /// The first transaction after `zxid`.
     pub fn next_after(&self, zxid: Zxid) -> Option<&Committed> {
         self.commits
-            .get(self.commits.partition_point(|it| it.zxid <= zxid))
+            .get(self.commits.partition_point(|commit| commit.zxid <= zxid))
     }
 
     /// The total size of the transactions after `zxid`, in bytes. Returns `None` if the log lacks some
@@ -67,7 +67,7 @@ impl CommittedLog {
         }
         self.by_zxid
             .range(Zxid(zxid.0 + 1)..)
-            .map(|(_, index)| index.map(|it| self.commits[it].bytes))
+            .map(|(_, index)| index.map(|index| self.commits[index].bytes))
             .sum()
     }
 
@@ -78,16 +78,20 @@ impl CommittedLog {
 
     /// The size in bytes of each transaction that was committed in this interval.
     pub fn sizes_during(&self, ns: Range<u64>) -> impl ExactSizeIterator<Item = u64> {
-        self.commits_during(ns).iter().map(|it| it.bytes as u64)
+        self.commits_during(ns)
+            .iter()
+            .map(|commit| commit.bytes as u64)
     }
 
     /// True if a configuration was committed in this interval.
     pub fn reconfigures_during(&self, ns: Range<u64>) -> bool {
-        self.commits_during(ns).iter().any(|it| it.is_configuration)
+        self.commits_during(ns)
+            .iter()
+            .any(|commit| commit.is_configuration)
     }
 
     fn commits_during(&self, ns: Range<u64>) -> &[Committed] {
-        let index = |ns| self.commits.partition_point(|it| it.at_ns < ns);
+        let index = |ns| self.commits.partition_point(|commit| commit.at_ns < ns);
         &self.commits[index(ns.start)..index(ns.end)]
     }
 
@@ -133,7 +137,9 @@ impl CommittedLog {
             return None;
         }
         let payloads = self.proposed.get(&zxid)?;
-        let payload = payloads.iter().find(|it| crc32fast::hash(it) == hash)?;
+        let payload = payloads
+            .iter()
+            .find(|payload| crc32fast::hash(payload) == hash)?;
         let (header, txn) = txn::decode(payload).ok()?;
         Some(Commit {
             header,

@@ -88,7 +88,11 @@ impl Connection {
             frame.header
         };
         self.answered = header
-            .and_then(|header| self.pending.iter().position(|it| it.xid == header.xid))
+            .and_then(|header| {
+                self.pending
+                    .iter()
+                    .position(|request| request.xid == header.xid)
+            })
             .and_then(|index| self.pending.remove(index));
         // A client that has already disconnected is granted nothing.
         if let Some(response) = &frame.connect
@@ -144,11 +148,13 @@ impl Connections {
             Fact::Input(&Input::ClientOpened { conn, addr }) => {
                 self.all.insert(conn, Connection::new(addr, now_ns));
             }
-            Fact::Request { conn, frame, .. } => self.update(conn, |it| it.receive(now_ns, frame)),
+            Fact::Request { conn, frame, .. } => {
+                self.update(conn, |connection| connection.receive(now_ns, frame))
+            }
             Fact::Response { conn, frame, .. } => {
-                self.update(conn, |it| it.send(frame));
+                self.update(conn, |connection| connection.send(frame));
                 if frame.connect.is_some()
-                    && let Some(grant) = self.get(conn).and_then(|it| it.grant)
+                    && let Some(grant) = self.get(conn).and_then(|connection| connection.grant)
                 {
                     self.served.insert(conn, grant);
                 }
@@ -157,18 +163,18 @@ impl Connections {
                 Input::ClientActive { conn }
                 | Input::ClientPing { conn }
                 | Input::ClientReads { conn },
-            ) => self.update(*conn, |it| it.last_input_ns = now_ns),
+            ) => self.update(*conn, |connection| connection.last_input_ns = now_ns),
             Fact::Output(_, &Output::ClientPause { conn, pause }) => {
-                self.update(conn, |it| it.is_paused = pause)
+                self.update(conn, |connection| connection.is_paused = pause)
             }
             Fact::Output(_, &Output::ClientNeedsCapacity { conn, bytes }) => {
-                self.update(conn, |it| it.deferred_bytes = Some(bytes))
+                self.update(conn, |connection| connection.deferred_bytes = Some(bytes))
             }
             Fact::Input(&Input::ClientScheduled { conn, .. }) => {
-                self.update(conn, |it| it.deferred_bytes = None)
+                self.update(conn, |connection| connection.deferred_bytes = None)
             }
             Fact::Input(&Input::ClientClosed { conn }) => {
-                self.update(conn, |it| it.last_input_ns = now_ns);
+                self.update(conn, |connection| connection.last_input_ns = now_ns);
                 self.close(conn);
             }
             Fact::Output(_, &Output::ClientClose { conn }) => {
@@ -181,7 +187,7 @@ impl Connections {
     }
 
     fn close(&mut self, conn: ConnId) -> Option<Grant> {
-        self.update(conn, |it| it.is_closed = true);
+        self.update(conn, |connection| connection.is_closed = true);
         self.served.remove(&conn)
     }
 

@@ -73,7 +73,7 @@ impl Ensemble {
                 // disk: an earlier process may have detected the corruption and died before reporting it.
                 let before = self.recoveries.get(&by.server);
                 if condition == DiskCondition::Intact
-                    && before.is_some_and(|(it, _)| *it != incarnation)
+                    && before.is_some_and(|(previous, _)| *previous != incarnation)
                 {
                     condition = DiskCondition::EpochsLost;
                 }
@@ -152,17 +152,21 @@ impl Ensembles {
 
     /// The number of distinct delivered transactions.
     pub fn commits(&self) -> u64 {
-        self.used().map(|it| it.delivered.count()).sum()
+        self.used().map(|ensemble| ensemble.delivered.count()).sum()
     }
 
     /// How many leaders were established.
     pub fn elections(&self) -> u64 {
-        self.used().map(|it| it.leaders.len() as u64).sum()
+        self.used()
+            .map(|ensemble| ensemble.leaders.len() as u64)
+            .sum()
     }
 
     /// The events of an empty server that no ensemble has adopted yet.
     pub fn unattributed(&self, server: ServerId) -> &[(EventSource, Event)] {
-        self.directories.get(server).map_or(&[], |it| &it.pending)
+        self.directories
+            .get(server)
+            .map_or(&[], |directory| &directory.pending)
     }
 
     pub(super) fn apply(&mut self, seen: &Observation<'_>, exemptions: &mut Exemptions) {

@@ -90,7 +90,7 @@ impl<'a> ServerFrame<'a> {
     /// The error code distinguishes a notification from the rejection of a request with its xid.
     pub fn is_notification(&self) -> bool {
         self.header
-            .is_some_and(|it| it.xid == xid::NOTIFICATION && it.err == 0)
+            .is_some_and(|header| header.xid == xid::NOTIFICATION && header.err == 0)
     }
 
     pub fn notification(&self) -> Option<&WatcherEvent> {

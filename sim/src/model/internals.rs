@@ -158,8 +158,8 @@ impl Internals for Server {
     fn identities(&self, session: SessionId) -> Vec<Id> {
         self.clients()
             .conns()
-            .filter(|it| it.session_id() == session)
-            .flat_map(|it| it.identities.iter().cloned())
+            .filter(|connection| connection.session_id() == session)
+            .flat_map(|connection| connection.identities.iter().cloned())
             .collect()
     }
 
@@ -167,11 +167,11 @@ impl Internals for Server {
         let clients = self.clients();
         let serves = self.role().serves();
         let leader = |holds: fn(&Proposer) -> bool| self.proposer().is_some_and(holds);
-        let is_paused = leader(|it| it.is_paused);
+        let is_paused = leader(|proposer| proposer.is_paused);
         let waits_for_quota = leader(Proposer::waits_for_quota);
         let is_blocked = self
             .proposer()
-            .is_some_and(|it| !it.may_propose(self.database()));
+            .is_some_and(|proposer| !proposer.may_propose(self.database()));
         [
             ("without a leader", !serves),
             (
@@ -190,7 +190,7 @@ impl Internals for Server {
             ("waiting for a quota change to be applied", waits_for_quota),
             (
                 "postponing a reconfig until servers have caught up",
-                leader(|it| it.reconfigs.deadline().is_some()),
+                leader(|proposer| proposer.reconfigs.deadline().is_some()),
             ),
             (
                 "at its limit of proposals",
@@ -205,7 +205,7 @@ impl Internals for Server {
     }
 
     fn find_inconsistency(&self) -> Option<String> {
-        self.check_invariants().err().map(|it| it.to_string())
+        self.check_invariants().err().map(|error| error.to_string())
     }
 }
 

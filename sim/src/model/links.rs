@@ -59,12 +59,12 @@ impl Links {
 
     /// The other end of a link that is open.
     pub fn peer(&self, link: LinkId) -> Option<ServerId> {
-        Some(self.get(link).filter(|it| it.is_open())?.peer)
+        Some(self.get(link).filter(|link| link.is_open())?.peer)
     }
 
     /// The other end of a link that has been open during this step.
     pub fn recent_peer(&self, link: LinkId) -> Option<ServerId> {
-        Some(self.get(link).filter(|it| it.was_up)?.peer)
+        Some(self.get(link).filter(|link| link.was_up)?.peer)
     }
 
     /// True if a link has ended during this step.
@@ -79,7 +79,7 @@ impl Links {
 
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         if let Fact::Received { link, .. } | Fact::Input(&Input::LinkActive { link }) = seen.fact
-            && let Some(link) = self.all.get(&link).filter(|it| it.replicates)
+            && let Some(link) = self.all.get(&link).filter(|link| link.replicates)
         {
             self.heard_ns.insert(link.peer, seen.at_ns);
         }
@@ -112,7 +112,9 @@ impl Links {
                 }
             }
             Fact::Input(Input::LinkDown { link }) | Fact::Output(_, Output::LinkClose { link }) => {
-                self.all.entry(*link).and_modify(|it| it.is_closed = true);
+                self.all
+                    .entry(*link)
+                    .and_modify(|link| link.is_closed = true);
                 self.closed.push(*link);
             }
             Fact::Killed => self.reached.clear(),

@@ -88,7 +88,7 @@ impl LinkMessage {
         self.entries()
             .iter()
             .filter_map(|entry| entry.configuration().ok()?)
-            .map(|it| it.level)
+            .map(|configuration| configuration.level)
             .max()
     }
 
@@ -145,7 +145,9 @@ mod tests {
                 let name = message.split(|c: char| !c.is_alphanumeric()).next();
                 assert_eq!(
                     name,
-                    MessageKind::of(&[kind]).map(|it| it.to_string()).as_deref()
+                    MessageKind::of(&[kind])
+                        .map(|kind| kind.to_string())
+                        .as_deref()
                 );
                 named += 1;
             }

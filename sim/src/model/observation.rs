@@ -318,7 +318,7 @@ impl Step<'_> {
 
     pub fn has_delivered(&self) -> bool {
         self.events()
-            .any(|it| matches!(it, Event::Delivered { .. }))
+            .any(|event| matches!(event, Event::Delivered { .. }))
     }
 }
 

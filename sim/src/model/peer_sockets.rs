@@ -31,7 +31,9 @@ pub struct PeerSockets {
 impl PeerSockets {
     /// The socket of a learner link, if it is known.
     pub fn of(&self, link: LinkId) -> Option<(&SocketId, &PeerSocket)> {
-        self.all.iter().find(|(_, it)| it.link == Some(link))
+        self.all
+            .iter()
+            .find(|(_, socket)| socket.link == Some(link))
     }
 
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
@@ -64,8 +66,8 @@ impl PeerSockets {
 
     /// Finds the socket of a new link. If several fit, it stays unknown.
     fn claim(&mut self, link: LinkId, peer: ServerId) {
-        let fits = |it: &&mut PeerSocket| {
-            it.link.is_none() && it.hello.is_some_and(|hello| hello.to == peer)
+        let fits = |socket: &&mut PeerSocket| {
+            socket.link.is_none() && socket.hello.is_some_and(|hello| hello.to == peer)
         };
         let mut candidates = self.all.values_mut().filter(fits);
         if let Some(only) = candidates.next()
@@ -90,7 +92,7 @@ pub struct PeerSocket {
 
 impl PeerSocket {
     pub fn is_encrypted(&self) -> bool {
-        self.hello.is_some_and(|it| it.authenticates)
+        self.hello.is_some_and(|hello| hello.authenticates)
     }
 
     fn write(&mut self, offered: usize, mut bytes: &[u8]) {

@@ -24,7 +24,7 @@ fn sides(configuration: &Configuration) -> impl Iterator<Item = &MemberEntries> 
 /// True if more than half of the voters of each side agree.
 pub fn is_quorum(configuration: &Configuration, agrees: impl Fn(ReplicaId) -> bool) -> bool {
     sides(configuration)
-        .all(|side| 2 * voters(side).filter(|it| agrees(*it)).count() > voters(side).count())
+        .all(|side| 2 * voters(side).filter(|voter| agrees(*voter)).count() > voters(side).count())
 }
 
 /// The last zxid that is durable on a quorum.

@@ -40,7 +40,7 @@ impl Replicas {
         self.logs
             .configuration_at(self.committed)
             .into_iter()
-            .flat_map(|(_, it)| &it.voter_sets)
+            .flat_map(|(_, configuration)| &configuration.voter_sets)
             .flatten()
             .any(|voter| voter.server == server && !self.exists(voter))
     }
@@ -48,7 +48,12 @@ impl Replicas {
     /// Whether the server is an incoming voter of the last configuration in its log, if it has one.
     pub fn is_voter_in_own_log(&self, server: ServerId) -> Option<bool> {
         let (_, used) = self.used.get(&server)?;
-        Some(used.voter_sets.last()?.iter().any(|it| it.server == server))
+        Some(
+            used.voter_sets
+                .last()?
+                .iter()
+                .any(|voter| voter.server == server),
+        )
     }
 
     pub fn configuration_count(&self) -> usize {

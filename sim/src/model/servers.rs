@@ -52,7 +52,7 @@ impl Servers {
     /// The running leader with the latest epoch, and that epoch.
     pub fn leadership(&self) -> Option<(ServerId, Epoch)> {
         self.iter()
-            .filter_map(|it| Some((it.id, it.led_epoch()?)))
+            .filter_map(|server| Some((server.id, server.led_epoch()?)))
             .max_by_key(|(_, epoch)| *epoch)
     }
 
@@ -74,9 +74,14 @@ impl Servers {
         server.disk.apply(seen, &server.process.io);
         match seen.fact {
             Fact::Started(setup) => {
-                let replacement = deployment.replacement.filter(|it| it.server == by.server);
-                server.process =
-                    Process::new(by.process, setup.clone(), replacement.map(|it| it.probe));
+                let replacement = deployment
+                    .replacement
+                    .filter(|replacement| replacement.server == by.server);
+                server.process = Process::new(
+                    by.process,
+                    setup.clone(),
+                    replacement.map(|replacement| replacement.probe),
+                );
             }
             Fact::Sent { link, message, .. } => {
                 if let Some(peer) = server.process.links.recent_peer(link) {

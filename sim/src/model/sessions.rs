@@ -41,7 +41,10 @@ pub struct Session {
 
 impl Session {
     fn confirm_heartbeats(&mut self, now_ns: u64) {
-        while let Some((_, report)) = self.heartbeats.pop_front_if(|(_, it)| it.end <= now_ns) {
+        while let Some((_, report)) = self
+            .heartbeats
+            .pop_front_if(|(_, interval)| interval.end <= now_ns)
+        {
             self.live_ns = report.start;
         }
     }
@@ -81,7 +84,7 @@ impl Sessions {
     /// The last time at which any leader can have restarted the timeout of a learner's session.
     /// `None` if the session has ended, or its client has asked to close it.
     pub fn reported_ns(&self, id: SessionId) -> Option<u64> {
-        let session = self.open.get(&id).filter(|it| !it.is_closing)?;
+        let session = self.open.get(&id).filter(|session| !session.is_closing)?;
         let (_, tenure) = self.tenures.last_key_value()?;
         Some(session.reported_ns.max(tenure.established_ns))
     }
@@ -112,8 +115,10 @@ impl Sessions {
                 self.touch(now_ns, grant(conn)?.session)
             }
             Fact::Response { conn, frame, .. } => {
-                let header = frame.header.filter(|it| it.xid != xid::NOTIFICATION)?;
-                let grant = grant(conn).filter(|it| !it.is_read_only)?;
+                let header = frame
+                    .header
+                    .filter(|header| header.xid != xid::NOTIFICATION)?;
+                let grant = grant(conn).filter(|grant| !grant.is_read_only)?;
                 let session = self.open.get_mut(&grant.session)?;
                 // A request that was queued may restart the timeout until it is complete.
                 session.active_ns = now_ns;
@@ -248,7 +253,7 @@ impl Sessions {
         for id in reported {
             self.open
                 .entry(*id)
-                .and_modify(|it| it.reported_ns = now_ns);
+                .and_modify(|session| session.reported_ns = now_ns);
         }
         match request {
             ForwardedRequest::Write(write) => self.touch(now_ns, write.session),

@@ -63,7 +63,8 @@ impl Synchronisation {
         peer_applied: Option<Zxid>,
         message: &LinkMessage,
     ) {
-        if let Some(last) = sync_start(message).or(message.entries().last().map(|it| it.zxid)) {
+        if let Some(last) = sync_start(message).or(message.entries().last().map(|entry| entry.zxid))
+        {
             self.sent.insert(peer, last);
         }
         match message.control() {

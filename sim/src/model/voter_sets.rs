@@ -68,7 +68,7 @@ impl Voters<'_> {
                     .voter_sets
                     .iter()
                     .flatten()
-                    .any(|it| it.server == server)
+                    .any(|voter| voter.server == server)
         })
     }
 

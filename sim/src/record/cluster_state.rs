@@ -15,7 +15,7 @@ pub fn with_cluster_state(
 ) -> Vec<Evidence> {
     let servers = model.servers();
     for request in outstanding {
-        for server in servers.iter().filter(|it| it.role().is_some()) {
+        for server in servers.iter().filter(|server| server.role().is_some()) {
             if let Some(stuck) = server
                 .process
                 .stalls

@@ -102,7 +102,7 @@ impl EventLog {
                     .result
                     .as_ref()
                     .err()
-                    .filter(|it| **it != DiskError::NotFound)?;
+                    .filter(|error| **error != DiskError::NotFound)?;
                 return Some(stored::Event::DiskFailed {
                     operation,
                     error: error.to_string(),

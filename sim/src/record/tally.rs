@@ -102,9 +102,9 @@ fn armed(model: &ClusterModel) -> impl Iterator<Item = &'static str> {
     let is_in_fault_model = !model.is_rolled_back();
     let has_server = servers
         .values()
-        .any(|it| it.available_since.is_some() && it.reachable_since.is_some());
+        .any(|history| history.available_since.is_some() && history.reachable_since.is_some());
     let has_leader = health.availability.leader_since.is_some();
-    let has_prompt = servers.values().any(|it| it.is_prompt);
+    let has_prompt = servers.values().any(|history| history.is_prompt);
     let promises = [
         ("clients kept and served", has_server && is_timely),
         ("stability", health.stability.is_stable),

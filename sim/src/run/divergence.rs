@@ -142,7 +142,7 @@ impl DivergencePhase {
                 .stream
                 .report_of(*id, Fact::Compared(&comparison));
         }
-        if trees.values().all(|it| it.has_data_of(leaders)) {
+        if trees.values().all(|tree| tree.has_data_of(leaders)) {
             return Err("no divergent tree is served");
         }
         Ok(())
@@ -212,13 +212,18 @@ impl DivergencePhase {
             let mut is_complete = serving.contains(&leader);
             let commands = &self.builder.commands;
             for id in &serving {
-                commands.requests(*id, |it| {
-                    it.inspection.take_if(|found| found.zxid != zxid);
-                    it.needs_inspection = it.inspection.is_none();
-                    is_complete &= !it.needs_inspection;
+                commands.requests(*id, |requests| {
+                    requests.inspection.take_if(|found| found.zxid != zxid);
+                    requests.needs_inspection = requests.inspection.is_none();
+                    is_complete &= !requests.needs_inspection;
                 });
             }
-            let take = |id| Some((id, commands.requests(id, |it| it.inspection.take())?));
+            let take = |id| {
+                Some((
+                    id,
+                    commands.requests(id, |requests| requests.inspection.take())?,
+                ))
+            };
             is_complete.then(|| (leader, serving.into_iter().filter_map(take).collect()))
         });
         inspected.await.ok_or("the servers do not reach one zxid")

@@ -88,7 +88,9 @@ fn add_checker_evaluations(outcome: &mut Outcome, checked: &CheckerVerdict) {
         let exempt = summary.evaluations.exempt(property);
         let counts = Evaluations {
             evaluated: summary.evaluations.evaluated(property),
-            exempt: exempt.map(|(it, count)| (it.to_string(), count)).collect(),
+            exempt: exempt
+                .map(|(exemption, count)| (exemption.to_string(), count))
+                .collect(),
         };
         if counts.occasions() > 0 {
             outcome.evaluations.insert(verdict_name(property), counts);
@@ -114,10 +116,11 @@ pub fn add_evaluations(outcome: &mut Outcome, findings: &Findings) {
     outcome.unchecked = properties();
     outcome
         .unchecked
-        .retain(|name| all.get(name).is_none_or(|it| it.evaluated == 0));
-    outcome
-        .exemptions
-        .extend(all.values().flat_map(|it| it.exempt.keys().cloned()));
+        .retain(|name| all.get(name).is_none_or(|counts| counts.evaluated == 0));
+    outcome.exemptions.extend(
+        all.values()
+            .flat_map(|counts| counts.exempt.keys().cloned()),
+    );
     outcome.exemptions.sort();
     outcome.exemptions.dedup();
 }
@@ -129,7 +132,9 @@ fn verdict_name(property: Property) -> String {
 
 /// Returns the names of all properties and invariants.
 pub fn properties() -> Vec<String> {
-    let invariants = Invariant::ALL.iter().map(|it| it.name().to_string());
+    let invariants = Invariant::ALL
+        .iter()
+        .map(|invariant| invariant.name().to_string());
     Property::ALL
         .iter()
         .copied()
@@ -197,7 +202,10 @@ pub fn explain_history(history: &[u8]) -> Option<Explanation> {
 /// The symptom includes the reasons for which servers have halted, because many bugs end in an
 /// ensemble that does not commit.
 fn not_converged(records: &[Evidence]) -> Verdict {
-    let halts: BTreeSet<String> = records.iter().filter_map(|it| it.cause.clone()).collect();
+    let halts: BTreeSet<String> = records
+        .iter()
+        .filter_map(|evidence| evidence.cause.clone())
+        .collect();
     let first = records.iter().take(1).map(Evidence::signature);
     let text = Vec::from_iter(first.chain(halts)).join("; ");
     Verdict::with_symptom("Convergence", Symptom::Message { text }, records.to_vec())
@@ -232,8 +240,8 @@ pub fn find_idle_client(scenario: &Scenario, history: &History) -> Option<u32> {
     let busy = ClientConnections::of(history)
         .all
         .into_iter()
-        .filter(|it| sessions.contains(&it.session));
-    let addresses = BTreeSet::from_iter(busy.filter_map(|it| it.address));
+        .filter(|connection| sessions.contains(&connection.session));
+    let addresses = BTreeSet::from_iter(busy.filter_map(|connection| connection.address));
     (0..)
         .take(config::clients_of(scenario).len())
         .find(|number| !addresses.contains(&*config::client_ip(*number).to_string()))

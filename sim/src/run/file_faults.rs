@@ -261,7 +261,7 @@ pub fn may_lose_log(disk: &DiskControl) -> bool {
     is_durable
         && records
             .iter()
-            .all(|it| it.ensemble.is_some() && !it.is_sole_voter)
+            .all(|record| record.ensemble.is_some() && !record.is_sole_voter)
 }
 
 /// Removes the files that a stopped server would have in its `dataLogDir`.

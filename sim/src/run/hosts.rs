@@ -188,7 +188,8 @@ impl WorldBuilder {
             pool: PoolView::new(gamekeeper_core::server::Machine::memory(&*server)),
         });
         stream.report(Fact::Started(&setup));
-        self.commands.requests(id, |it| *it = Requests::default());
+        self.commands
+            .requests(id, |requests| *requests = Requests::default());
         let dir = &setup.host.data_dir;
         if self.stream.model().deployment().recovering == Some(id) {
             let ensemble = setup.config.zab.new_ensemble;

@@ -92,16 +92,18 @@ impl Monitor for ServerMonitor {
     fn poll_query(&mut self, cx: &mut Context<'_>) -> Poll<Query> {
         let id = self.stream.server;
         // A server polls at least once per tick, so a command needs no waker.
-        if let Some(input) = self.commands.requests(id, |it| it.input.take()) {
+        if let Some(input) = self.commands.requests(id, |requests| requests.input.take()) {
             return Poll::Ready(Box::new(|_, _| Some(input)));
         }
         if self
             .commands
-            .requests(id, |it| take(&mut it.needs_inspection))
+            .requests(id, |requests| take(&mut requests.needs_inspection))
         {
             let commands = self.commands.clone();
             return Poll::Ready(Box::new(move |server, _| {
-                commands.requests(id, |it| it.inspection = Some(Inspection::of(server)));
+                commands.requests(id, |requests| {
+                    requests.inspection = Some(Inspection::of(server))
+                });
                 None
             }));
         }
@@ -132,7 +134,7 @@ impl Monitor for ServerMonitor {
     fn yielding(&mut self, check: impl FnOnce() -> Result<(), Inconsistency>) {
         self.polls += 1;
         if self.polls.is_multiple_of(SAMPLE_POLLS) {
-            let found = check().err().map(|it| it.to_string());
+            let found = check().err().map(|error| error.to_string());
             self.stream.report(Fact::DriverChecked(found.as_deref()));
         }
     }

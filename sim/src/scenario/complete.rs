@@ -119,7 +119,10 @@ fn check_named(
     problems: &mut Problems,
 ) {
     for (index, feature) in named.iter().enumerate() {
-        for other in named[..index].iter().filter(|it| it.excludes(*feature)) {
+        for other in named[..index]
+            .iter()
+            .filter(|earlier| earlier.excludes(*feature))
+        {
             let what = format!("`{other}` conflicts with `{feature}`; remove one of them");
             problems.add("profile", what);
         }
@@ -147,7 +150,7 @@ fn find_misfits(scenario: &Scenario, file: &ScenarioFile) -> Problems {
     }
     let tick_ms = scenario.settings.timing.tick_ms;
     let features = &scenario.settings.profile;
-    if problems.is_empty() && !features.iter().all(|it| it.allows_tick(tick_ms)) {
+    if problems.is_empty() && !features.iter().all(|feature| feature.allows_tick(tick_ms)) {
         let causes = [
             "timing.sync_limit",
             "timing.session_timeout_ms",
@@ -190,7 +193,7 @@ fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Featur
             profile::fit_cluster(scenario, file, &chosen);
         }
         // An incident sets no values, so the timeouts and the clients stay as they were sampled.
-        Features::Named(named) if named.iter().all(|it| it.is_incident()) => {
+        Features::Named(named) if named.iter().all(|feature| feature.is_incident()) => {
             operator_plan::add_plan(scenario, file, named);
         }
         Features::Named(named) => {
@@ -257,7 +260,7 @@ mod tests {
     fn many_seeds_have_long_snapshot_transfers() {
         let long = (0..300)
             .map(|seed| generate_settings(seed).settings.sizes)
-            .filter(|it| it.transfer_chunks > 1)
+            .filter(|sizes| sizes.transfer_chunks > 1)
             .count();
         assert!((100..220).contains(&long), "{long} of 300");
     }

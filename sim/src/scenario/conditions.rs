@@ -81,11 +81,14 @@ impl Delays {
             .settings
             .workloads
             .iter()
-            .filter(|it| it.kind != WorkloadKind::Slow);
-        let value_bytes = workloads.clone().map(|it| it.value_bytes_max).max();
+            .filter(|workload| workload.kind != WorkloadKind::Slow);
+        let value_bytes = workloads
+            .clone()
+            .map(|workload| workload.value_bytes_max)
+            .max();
         let burst_bytes: u64 = workloads
             .clone()
-            .map(|it| it.clients * pipeline_bytes(it))
+            .map(|workload| workload.clients * pipeline_bytes(workload))
             .sum();
         let links = scenario.settings.peer_links;
         let transmission_ms =

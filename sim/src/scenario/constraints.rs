@@ -66,7 +66,7 @@ fn has_slow_links(scenario: &Scenario) -> bool {
             .network
             .links
             .iter()
-            .map(|it| it.round_trip_ms)
+            .map(|link| link.round_trip_ms)
             .max()
             .unwrap_or(0),
     ) > FOLLOWER_RESPONSE_MS_MIN
@@ -140,10 +140,12 @@ fn adjust_memory(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let sizes = &mut scenario.settings.sizes;
     if !is_set("sizes.budget_bytes") {
         let workloads = &scenario.settings.workloads;
-        let has_hostile = workloads.iter().any(|it| it.kind == WorkloadKind::Hostile);
+        let has_hostile = workloads
+            .iter()
+            .any(|workload| workload.kind == WorkloadKind::Hostile);
         sizes.budget_bytes = workloads
             .iter()
-            .map(|it| budget_bytes_min(it, has_hostile))
+            .map(|workload| budget_bytes_min(workload, has_hostile))
             .fold(sizes.budget_bytes, u64::max)
             .min(2 * SIZE_MAX);
     }
@@ -424,17 +426,21 @@ pub fn election_ms_max(timing: &Timing) -> u64 {
 fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
     let drift_at = |ms: u64| {
         // A triggered fault may be active at any time after it is armed.
-        let may_be_active = |it: &PlannedFault| {
-            it.at_ms <= ms && (it.trigger.is_some() || ms - it.at_ms < it.for_ms)
+        let may_be_active = |planned: &PlannedFault| {
+            planned.at_ms <= ms
+                && (planned.trigger.is_some() || ms - planned.at_ms < planned.for_ms)
         };
         plan.iter()
-            .map(|it| match it.fault {
-                Fault::Drift { ppm, .. } if may_be_active(it) => ppm.unsigned_abs(),
+            .map(|planned| match planned.fault {
+                Fault::Drift { ppm, .. } if may_be_active(planned) => ppm.unsigned_abs(),
                 _ => 0,
             })
             .fold(0, u64::saturating_add)
     };
-    plan.iter().map(|it| drift_at(it.at_ms)).max().unwrap_or(0)
+    plan.iter()
+        .map(|planned| drift_at(planned.at_ms))
+        .max()
+        .unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     // The clients of a storm stay, at a lower rate, so that all kinds of requests are in flight.
     settings
         .workloads
-        .retain(|it| it.kind != WorkloadKind::Hostile);
+        .retain(|workload| workload.kind != WorkloadKind::Hostile);
     for workload in &mut settings.workloads {
         workload.think_ms_min = tick_ms;
         workload.think_ms_max = 10 * tick_ms;
@@ -272,19 +272,23 @@ pub(crate) fn add_script(
         plan = script.plan;
         scenario.settings.operator.plan.extend(script.action);
     }
-    let (triggered, timed): (Vec<_>, Vec<_>) =
-        plan.into_iter().partition(|it| it.trigger.is_some());
+    let (triggered, timed): (Vec<_>, Vec<_>) = plan
+        .into_iter()
+        .partition(|planned| planned.trigger.is_some());
     let fixed_ms = scenario
         .settings
         .operator
         .plan
         .iter()
-        .map(|it| it.at_ms)
+        .map(|planned| planned.at_ms)
         .fold(end_ms(&timed), u64::max);
     // An event may occur only when the last fixed fault ends.
-    let latest_end_ms = |it: &PlannedFault| {
-        let start_ms = it.at_ms.max(fixed_ms).saturating_add(it.delay_ms());
-        start_ms.saturating_add(it.for_ms)
+    let latest_end_ms = |planned: &PlannedFault| {
+        let start_ms = planned
+            .at_ms
+            .max(fixed_ms)
+            .saturating_add(planned.delay_ms());
+        start_ms.saturating_add(planned.for_ms)
     };
     let span_ms = triggered.iter().map(latest_end_ms).fold(fixed_ms, u64::max);
     let phases = &mut scenario.phases;
@@ -309,7 +313,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         .operator
         .plan
         .iter()
-        .all(|it| script.action == Some(*it))
+        .all(|planned| script.action == Some(*planned))
     {
         script.plan.sort_by_key(|planned| planned.at_ms);
         script.plan
@@ -320,7 +324,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
 
 fn end_ms(plan: &[PlannedFault]) -> u64 {
     plan.iter()
-        .map(|it| it.at_ms.saturating_add(it.for_ms))
+        .map(|planned| planned.at_ms.saturating_add(planned.for_ms))
         .max()
         .unwrap_or(0)
 }
@@ -363,7 +367,7 @@ impl Script {
             script.plan = generator.first_fault();
         }
         // Clients are promised most about a single fault, and an election offers most to aim at.
-        let hits_leader = |it: &PlannedFault| it.fault.targets() == [Target::Leader];
+        let hits_leader = |planned: &PlannedFault| planned.fault.targets() == [Target::Leader];
         let is_election = scenario.cluster.voters > 1
             && (script.action.is_some() || script.plan.iter().all(hits_leader));
         let weights = if is_election && !is_about_leader_disk(scenario) {
@@ -402,7 +406,8 @@ impl Script {
 
     /// Drops the faults that cannot begin before this time.
     fn end_at(&mut self, end_ms: u64) {
-        self.plan.retain(|it| it.at_ms + it.delay_ms() < end_ms);
+        self.plan
+            .retain(|planned| planned.at_ms + planned.delay_ms() < end_ms);
     }
 
     fn add(&mut self, at_ms: u64, parts: Vec<PlannedFault>) {

@@ -173,7 +173,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
         if let Fault::IoError { file, .. } = &planned.fault
             && !FILE_PREFIXES
                 .iter()
-                .any(|it| it.starts_with(file) || file.starts_with(it))
+                .any(|prefix| prefix.starts_with(file) || file.starts_with(prefix))
         {
             problems.add(
                 format!("plan[{index}].fault.file"),

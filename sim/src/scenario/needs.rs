@@ -75,7 +75,7 @@ impl Need {
                     .settings
                     .workloads
                     .iter()
-                    .any(|it| it.kind == *kind);
+                    .any(|workload| workload.kind == *kind);
                 (file.has_key("workloads") && !has_kind).then(|| Conflict {
                     key: "workloads".into(),
                     remedy: format!("add one of the kind `{}`", kind.name()),

@@ -45,7 +45,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
 /// `named` are the features that the file names, which the operator must not undo.
 pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Feature]) {
     let is_explicit = file.has_key("plan") || file.has_key("operator.plan");
-    if is_explicit || named.iter().any(|it| it.excludes_operator()) {
+    if is_explicit || named.iter().any(|feature| feature.excludes_operator()) {
         return;
     }
     // The operator could remove a server on which the file relies.
@@ -55,7 +55,7 @@ pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Fe
         && scenario.intensity_permille > 0
         && fork(scenario.seed, "operated").chance(OPERATED_PERMILLE);
     if is_generated || file.has_key("operator") {
-        let keeps_voters = names_servers || named.iter().any(|it| it.depends_on_voters());
+        let keeps_voters = names_servers || named.iter().any(|feature| feature.depends_on_voters());
         let is_set = |key: &str| file.has_key(key) || key == "cluster.voters" && keeps_voters;
         generate_plan(scenario, &is_set);
         add_rollout(scenario);
@@ -218,7 +218,9 @@ pub(super) fn names_servers(scenario: &Scenario, file: &ScenarioFile) -> bool {
 /// True if some clients know only certain servers.
 pub(super) fn pins_clients(scenario: &Scenario) -> bool {
     let workloads = &scenario.settings.workloads;
-    workloads.iter().any(|it| !it.servers.is_empty())
+    workloads
+        .iter()
+        .any(|workload| !workload.servers.is_empty())
 }
 
 /// The first actions of a plan: a sequence that is risky for a cluster of this size, or none.

@@ -176,9 +176,11 @@ pub(super) fn choose(
         if !file.has_key("workloads") {
             add_swarm(&mut scenario.settings, swarm);
         }
-        let extremes = features.iter().filter(|it| **it != Feature::Production);
+        let extremes = features
+            .iter()
+            .filter(|feature| **feature != Feature::Production);
         if extremes.count() < 2 && swarm.chance(INTERLEAVING_PERMILLE) {
-            let fits = |feature: &Feature| !features.iter().any(|it| conflict(*it, *feature));
+            let fits = |feature: &Feature| !features.iter().any(|other| conflict(*other, *feature));
             features.extend(interleavings.into_iter().find(fits));
         }
     }
@@ -320,7 +322,7 @@ pub(super) fn fit_cluster(scenario: &mut Scenario, file: &ScenarioFile, features
     let has_early_faults = features.contains(&Feature::EarlyFaults);
     let is_warmup_fixed = file.has_key("phases.warmup_ms");
     let has_no_time = is_warmup_fixed && scenario.phases.warmup_ms < import_ms;
-    let is_nonzero = |key| file.value::<u64>(key).is_some_and(|it| it > 0);
+    let is_nonzero = |key| file.value::<u64>(key).is_some_and(|value| value > 0);
     let needs_import = is_nonzero("start.epoch") || is_nonzero("start.counter");
     if has_no_time && !needs_import || has_early_faults && is_named {
         scenario.settings.start = Start {
@@ -752,9 +754,9 @@ fn session_ms_min(delays: &Delays) -> u64 {
 /// Reports the times in the file that are too short for the delays or the tick of the profile.
 pub(super) fn check_timeouts(scenario: &Scenario, file: &ScenarioFile, problems: &mut Problems) {
     use Feature::*;
-    let affects_timing = |it: &Feature| {
+    let affects_timing = |feature: &Feature| {
         matches!(
-            it,
+            feature,
             ShortTick | Wan | SlowFsync | LargeValues | BusyUplink | Bursts
         )
     };

@@ -115,7 +115,8 @@ pub(super) fn add_slow_client(scenario: &mut Scenario, file: &ScenarioFile) {
     let pipeline = u64::from(PIPELINE_MAX);
     // Only a small pool is cheap to fill. Other heavy clients could take the rest of it, which would
     // put the pings beyond the spill's cap.
-    let is_heavy = |it: &Workload| matches!(it.kind, WorkloadKind::Hostile | WorkloadKind::Bursts);
+    let is_heavy =
+        |workload: &Workload| matches!(workload.kind, WorkloadKind::Hostile | WorkloadKind::Bursts);
     let has_neighbour = scenario.settings.sizes.budget_bytes <= SPILL_BUDGET_BYTES_MIN
         && !needs_large_limits(scenario)
         && !scenario.settings.workloads.iter().any(is_heavy);

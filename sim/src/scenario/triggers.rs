@@ -132,13 +132,16 @@ pub(super) fn interrupt_reconfigurations(
     actions: &[PlannedAction],
 ) -> Vec<PlannedFault> {
     let rng = &mut fork(scenario.seed, "interrupted reconfigurations");
-    let mut moments = Vec::from_iter(actions.iter().filter(|it| it.action.reconfigures()).map(
-        |planned| {
-            // A new feature level changes no voter, so it needs no joint configuration.
-            let may_be_joint = !matches!(planned.action, Action::RaiseLevel { .. });
-            (planned.at_ms, may_be_joint)
-        },
-    ));
+    let mut moments = Vec::from_iter(
+        actions
+            .iter()
+            .filter(|planned| planned.action.reconfigures())
+            .map(|planned| {
+                // A new feature level changes no voter, so it needs no joint configuration.
+                let may_be_joint = !matches!(planned.action, Action::RaiseLevel { .. });
+                (planned.at_ms, may_be_joint)
+            }),
+    );
     // Without a warm-up, the first configuration is created during the faults.
     if scenario.phases.warmup_ms == 1 {
         moments.push((0, false));
@@ -242,7 +245,7 @@ impl Generator {
         Fault::IoError {
             target,
             operation,
-            file: file.map_or("", |it| it.prefix()).into(),
+            file: file.map_or("", |kind| kind.prefix()).into(),
             after: 0,
             restart: None,
         }

@@ -38,15 +38,17 @@ fn repeat_actions(actions: &mut Vec<PlannedAction>, faults_ms: u64) {
     if 2 * actions.len() > ACTIONS_MAX {
         return;
     }
-    actions.iter_mut().for_each(|it| it.at_ms /= 2);
+    actions.iter_mut().for_each(|planned| planned.at_ms /= 2);
     let mut again = actions.clone();
-    again.retain(|it| {
+    again.retain(|planned| {
         !matches!(
-            it.action,
+            planned.action,
             Action::Upgrade { .. } | Action::Rollback { .. } | Action::RaiseLevel { .. }
         )
     });
-    again.iter_mut().for_each(|it| it.at_ms += faults_ms / 2);
+    again
+        .iter_mut()
+        .for_each(|planned| planned.at_ms += faults_ms / 2);
     actions.extend(again);
 }
 

@@ -227,22 +227,26 @@ impl Exemptions {
 
     /// Grants the exemption. Returns false if there is none.
     pub fn grant_any(&mut self, exemption: Option<Exemption>) -> bool {
-        exemption.inspect(|it| self.grant(*it)).is_some()
+        exemption
+            .inspect(|exemption| self.grant(*exemption))
+            .is_some()
     }
 
     /// Records the exemptions that the generator and the workloads apply.
     pub fn grant_implied(&mut self, scenario: &Scenario) {
         use WorkloadKind::{Costly, Hostile, Logins, ReadOnly, Slow};
-        let is_unrecorded = scenario
-            .settings
-            .workloads
-            .iter()
-            .any(|it| matches!(it.kind, Costly | Hostile | Logins | ReadOnly | Slow));
+        let is_unrecorded =
+            scenario.settings.workloads.iter().any(|workload| {
+                matches!(workload.kind, Costly | Hostile | Logins | ReadOnly | Slow)
+            });
         self.grant_if(is_unrecorded, Exemption::UnrecordedClients);
         self.grant_if(needs_large_limits(scenario), Exemption::RaisedLimits);
     }
 
     pub fn names(&self) -> BTreeSet<String> {
-        self.0.iter().map(|it| format!("{it:?}")).collect()
+        self.0
+            .iter()
+            .map(|exemption| format!("{exemption:?}"))
+            .collect()
     }
 }

@@ -387,7 +387,7 @@ fn print_short(args: &[&str]) -> String {
 #[test]
 fn seed_is_replayed_and_logged_without_a_run_directory() {
     let plain = print_short(&["--seed", "1"]);
-    let fingerprint = plain.lines().find(|it| it.starts_with("fingerprint"));
+    let fingerprint = plain.lines().find(|line| line.starts_with("fingerprint"));
     for command in ["replay --seed 1", "replay --seed 1 --log", "--seed 1 --log"] {
         let text = print_short(&Vec::from_iter(command.split(' ')));
         assert!(text.contains(fingerprint.unwrap()), "{text}");
@@ -441,7 +441,10 @@ fn valid_results_fit_a_terminal() {
         let output = sim_in(dir.path(), &Vec::from_iter(command.split(' ')));
         assert_eq!(output.status.code(), Some(0), "{command}: {output:?}");
         let text = String::from_utf8(output.stdout).unwrap();
-        let rows: usize = text.lines().map(|it| it.len().div_ceil(80).max(1)).sum();
+        let rows: usize = text
+            .lines()
+            .map(|line| line.len().div_ceil(80).max(1))
+            .sum();
         assert!(rows <= rows_max, "{command}: {rows} rows:\n{text}");
     }
     let verbose = sim_in(dir.path(), &["report", "run", "--verbose"]).stdout;

@@ -85,7 +85,7 @@ fn valid_runs_do_not_depend_on_the_checks() {
     let system = Gamekeeper::default();
     for mut scenario in (101..)
         .map(|seed| system.generate(seed, INTENSITY_NORMAL))
-        .filter(|it| it.settings.kind == Kind::Storm)
+        .filter(|scenario| scenario.settings.kind == Kind::Storm)
         .take(size(1, 4))
     {
         let seed = scenario.seed;

@@ -93,7 +93,10 @@ fn no_dependency_points_upward() {
 #[test]
 fn layers_of_the_simulator_import_only_earlier_layers() {
     let imports = Crate::read("sim").imports_in(&[]);
-    for top in imports.modules().filter(|it| !SIM_LAYERS.contains(it)) {
+    for top in imports
+        .modules()
+        .filter(|module| !SIM_LAYERS.contains(module))
+    {
         imports.assert_layers(&[&SIM_LAYERS[..], &[top]].concat());
     }
 }

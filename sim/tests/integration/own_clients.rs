@@ -36,7 +36,7 @@ fn failure_has_a_report_and_a_command_for_its_seed() {
             .args(["--nocapture", "--exact", &name])
             .current_dir(&dir)
             .env(CHILD, "1")
-            .envs(seed.map(|it| ("SIM_SEED", it)))
+            .envs(seed.map(|seed| ("SIM_SEED", seed)))
             .output()
             .unwrap();
         assert!(!output.status.success());
@@ -53,7 +53,9 @@ fn failure_has_a_report_and_a_command_for_its_seed() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    let run = text.lines().find_map(|it| it.strip_prefix("run dir    "));
+    let run = text
+        .lines()
+        .find_map(|line| line.strip_prefix("run dir    "));
     for (command, code) in [("report", 0), ("replay", 2)] {
         let mut sim = Command::new(env!("CARGO_BIN_EXE_sim"));
         let output = sim.args([command, run.unwrap()]).output().unwrap();

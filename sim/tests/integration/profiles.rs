@@ -51,7 +51,7 @@ fn named_feature_takes_effect_with_every_seed() {
     let check = |text: &str, has_effect: fn(&Scenario) -> bool| {
         assert!(scenarios(text, 20).iter().all(has_effect), "{text}");
     };
-    let has_wan = |s: &Scenario| s.network.links.iter().any(|it| it.round_trip_ms >= 10);
+    let has_wan = |s: &Scenario| s.network.links.iter().any(|link| link.round_trip_ms >= 10);
     check("profile = ['wan']", has_wan);
     check(
         "profile = ['wan']\ncluster = { voters = 2, observers = 0 }\nplan = []",
@@ -108,7 +108,8 @@ fn conflict_is_rejected_with_both_names() {
     for pair in [["short-tick", "long-tick"], ["absence", "single-server"]] {
         let error = resolve(&format!("profile = {pair:?}"), 0).unwrap_err();
         assert!(
-            pair.iter().all(|it| error.to_string().contains(it)),
+            pair.iter()
+                .all(|feature| error.to_string().contains(feature)),
             "{error}"
         );
     }
@@ -134,9 +135,13 @@ fn any_single_key_keeps_its_value_and_gets_generated_features() {
     for leaf in keys_of(&example).iter().filter(|(key, _)| key != "seed") {
         let line = format!("{} = {}", leaf.0, leaf.1);
         let all = scenarios(&line, 12);
-        assert!(all.iter().all(|it| keys_of(it).contains(leaf)), "{line}");
         assert!(
-            all.iter().any(|it| !it.settings.profile.is_empty()),
+            all.iter().all(|scenario| keys_of(scenario).contains(leaf)),
+            "{line}"
+        );
+        assert!(
+            all.iter()
+                .any(|scenario| !scenario.settings.profile.is_empty()),
             "{line}"
         );
     }
@@ -146,10 +151,10 @@ fn any_single_key_keeps_its_value_and_gets_generated_features() {
 fn fixed_cluster_gets_everything_else_generated() {
     let all = scenarios("cluster.voters = 5", 100);
     let count = |is_counted: fn(&&Scenario) -> bool| all.iter().filter(is_counted).count();
-    assert!(count(|it| !it.settings.profile.is_empty()) >= 70);
-    assert!(count(|it| it.settings.kind == Kind::Episode) >= 30);
-    assert!(count(|it| !it.settings.operator.plan.is_empty()) >= 30);
-    assert_eq!(count(|it| it.cluster.voters == 5), 100);
+    assert!(count(|scenario| !scenario.settings.profile.is_empty()) >= 70);
+    assert!(count(|scenario| scenario.settings.kind == Kind::Episode) >= 30);
+    assert!(count(|scenario| !scenario.settings.operator.plan.is_empty()) >= 30);
+    assert_eq!(count(|scenario| scenario.cluster.voters == 5), 100);
 }
 
 #[test]
@@ -159,7 +164,11 @@ fn explicit_plan_gets_no_generated_faults_incidents_or_actions() {
             let settings = &scenario.settings;
             assert!(scenario.plan.is_empty());
             assert!(!scenario.phases.has_bare_quorum());
-            assert!(!READ_AT_RUN_TIME[1..].iter().any(|it| settings.has(*it)));
+            assert!(
+                !READ_AT_RUN_TIME[1..]
+                    .iter()
+                    .any(|feature| settings.has(*feature))
+            );
             assert!(
                 !settings.operator.to_string().contains("operator"),
                 "{scenario}"
@@ -173,7 +182,7 @@ fn saved_scenario_keeps_its_profile_and_rejects_a_further_feature() {
     let system = Gamekeeper::default();
     let saved = (0..)
         .map(|seed| system.generate(seed, INTENSITY_NORMAL))
-        .find(|it| it.settings.profile == [Feature::Restarts])
+        .find(|scenario| scenario.settings.profile == [Feature::Restarts])
         .unwrap();
     let text = saved.to_toml();
     let earlier_version = text.replace("applied = [\"restarts\"]\n", "");

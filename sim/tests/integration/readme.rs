@@ -16,12 +16,15 @@ fn first_seed_is_cheap_and_shows_a_partition_a_crash_and_a_disk_fault() {
     let system = Gamekeeper::default();
     let scenario = system.generate(seed, INTENSITY_NORMAL);
     let outcome = system.run(&scenario, Keep::Outcome).outcome;
-    let is_injected =
-        |family| {
-            scenario.plan.iter().map(|it| &it.fault).any(|it| {
-                it.family() == family && outcome.faults.contains_key(&it.kind().to_string())
+    let is_injected = |family| {
+        scenario
+            .plan
+            .iter()
+            .map(|planned| &planned.fault)
+            .any(|fault| {
+                fault.family() == family && outcome.faults.contains_key(&fault.kind().to_string())
             })
-        };
+    };
     let report = outcome.print("");
     assert_eq!(outcome.verdict.name(), "valid", "{report}");
     let remedy = format!("choose another seed for the README:\n{report}");

@@ -16,7 +16,10 @@ fn regression_scenarios_are_valid() {
     let mut ran = 0;
     for entry in fs::read_dir(directory).expect("the directory exists") {
         let path = entry.expect("the directory is readable").path();
-        if path.extension().is_some_and(|it| it == "toml") {
+        if path
+            .extension()
+            .is_some_and(|extension| extension == "toml")
+        {
             check_scenario(&path);
             ran += 1;
         }
@@ -28,8 +31,8 @@ fn regression_scenarios_are_valid() {
 fn check_scenario(path: &Path) {
     let name = path.display();
     let text = fs::read_to_string(path).expect("the scenario file exists");
-    let header = text.lines().find_map(|it| it.strip_prefix("# seeds: "));
-    let seeds: u64 = header.and_then(|it| it.parse().ok()).unwrap_or(0);
+    let header = text.lines().find_map(|line| line.strip_prefix("# seeds: "));
+    let seeds: u64 = header.and_then(|seeds| seeds.parse().ok()).unwrap_or(0);
     assert!(seeds > 0, "{name} needs a line `# seeds: COUNT`");
     let file = ScenarioFile::parse(&text).expect("the scenario is valid");
     let system = Gamekeeper::default();
@@ -47,7 +50,10 @@ fn check_scenario(path: &Path) {
             let has_begun = outcome.actions.contains_key("replace-all-disks");
             assert!(has_begun, "{:?}", outcome.skipped);
         }
-        let is_paused = outcome.exemptions.iter().any(|it| it == "LeaderPaused");
+        let is_paused = outcome
+            .exemptions
+            .iter()
+            .any(|exemption| exemption == "LeaderPaused");
         assert!(is_paused || !path.ends_with("paused-sole-voter.toml"));
     }
 }

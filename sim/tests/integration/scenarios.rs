@@ -358,11 +358,18 @@ fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
     let episodes = Vec::from_iter(
         (0..1000)
             .map(|seed| generate(seed, INTENSITY_NORMAL).settings)
-            .filter(|it| it.kind == Kind::Episode),
+            .filter(|settings| settings.kind == Kind::Episode),
     );
     assert!((400..500).contains(&episodes.len()));
     for episode in episodes {
-        assert!(episode.workloads.iter().map(|it| it.clients).sum::<u64>() >= 24);
+        assert!(
+            episode
+                .workloads
+                .iter()
+                .map(|workload| workload.clients)
+                .sum::<u64>()
+                >= 24
+        );
     }
 }
 

@@ -35,7 +35,7 @@ fn fault_hits_the_peer_at_the_moment_of_its_event_and_the_trace_names_the_event(
     let line = |text: &str| -> TraceEvent {
         run.trace
             .lines()
-            .find(|it| it.contains(text))
+            .find(|line| line.contains(text))
             .unwrap()
             .parse()
             .unwrap()

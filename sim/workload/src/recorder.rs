@@ -257,7 +257,7 @@ impl Recorder {
     pub fn take_pinging(&self) -> Vec<PingingSession> {
         let pinging = &mut self.lock().pinging;
         let all = pinging.values().copied().collect();
-        pinging.retain(|_, it| it.until.is_none());
+        pinging.retain(|_, session| session.until.is_none());
         all
     }
 

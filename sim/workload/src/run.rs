@@ -35,12 +35,12 @@ impl<R: Runtime> ClientTask<R> {
     pub fn connect(&mut self) -> (Client, Events) {
         self.servers.shuffle(&mut self.rng);
         let config = ClientConfig {
-            servers: self.servers.iter().map(|it| it.addr).collect(),
+            servers: self.servers.iter().map(|server| server.addr).collect(),
             timeout_ms: self.spec.timeout_ms,
             backoff_ms: self.spec.backoff_ms_max,
             read_only: false,
         };
-        let ids = self.servers.iter().map(|it| it.id).collect();
+        let ids = self.servers.iter().map(|server| server.id).collect();
         Client::open(&self.rt, config, self.recorder.session_recorder(ids))
     }
 

@@ -299,7 +299,7 @@ impl<'h> Watcher<'_, 'h> {
             .tree
             .events(of.path)
             .iter()
-            .filter(|it| (it.zxid, it.event) == (of.zxid, of.event));
+            .filter(|fired| (fired.zxid, fired.event) == (of.zxid, of.event));
         let is_restricted = of
             .acl
             .is_some_and(|acl| !order.tree.acls.world_readable(acl));

@@ -36,7 +36,7 @@ impl Check for Certificate {
             let rejection = certify(history, order).err();
             findings.forbid(
                 Invariant::Certificate,
-                rejection.map(|it| vec![what.into(), it.to_string().into()]),
+                rejection.map(|rejection| vec![what.into(), rejection.to_string().into()]),
             );
         }
     }
@@ -62,8 +62,8 @@ mod tests {
             verdict,
             certificate: Some(order),
         };
-        let mut script = Script::checking_in(Invariant::Certificate, |it| {
-            it.seed = CERTIFIED_SEED_INTERVAL
+        let mut script = Script::checking_in(Invariant::Certificate, |scenario| {
+            scenario.seed = CERTIFIED_SEED_INTERVAL
         });
         script.report(checked(&[]));
         script.assert_holds(Invariant::Certificate);

@@ -58,8 +58,8 @@ fn has_final_reads_of_expiring_nodes(history: &History) -> bool {
         _ => false,
     });
     has_created
-        && records.any(|it| matches!(it.body, Body::Final))
-        && records.any(|it| matches!(it.body, Body::Return { result: Ok(_), .. }))
+        && records.any(|record| matches!(record.body, Body::Final))
+        && records.any(|record| matches!(record.body, Body::Return { result: Ok(_), .. }))
 }
 
 /// Finds a node that should have been deleted before the final reads. By then every session without
@@ -163,14 +163,14 @@ mod tests {
 
     #[test]
     fn ephemeral_node_ends_with_its_session() {
-        remains(None, |it| it.ephemeral_owner = SESSION.0).assert_violates(Invariant::Expiry);
-        remains(None, |it| it.cversion = 2).assert_holds(Invariant::Expiry);
+        remains(None, |stat| stat.ephemeral_owner = SESSION.0).assert_violates(Invariant::Expiry);
+        remains(None, |stat| stat.cversion = 2).assert_holds(Invariant::Expiry);
     }
 
     #[test]
     fn container_ends_with_its_last_child() {
         let container = Some(ServerDeletion::Container);
-        remains(container, |it| it.cversion = 2).assert_violates(Invariant::Expiry);
+        remains(container, |stat| stat.cversion = 2).assert_violates(Invariant::Expiry);
         remains(container, |_| ()).assert_holds(Invariant::Expiry);
     }
 
@@ -178,6 +178,6 @@ mod tests {
     fn ttl_node_ends_unless_it_has_a_child() {
         let ttl = Some(ServerDeletion::Ttl(9));
         remains(ttl, |_| ()).assert_violates(Invariant::Expiry);
-        remains(ttl, |it| it.num_children = 1).assert_holds(Invariant::Expiry);
+        remains(ttl, |stat| stat.num_children = 1).assert_holds(Invariant::Expiry);
     }
 }

@@ -31,7 +31,7 @@ impl Check for Convergence {
                 outstanding,
             } => {
                 let mut records = vec![what.into(), Evidence::stall(since_ns)];
-                records.extend(outstanding.iter().map(|it| it.to_string().into()));
+                records.extend(outstanding.iter().map(|request| request.to_string().into()));
                 self.timeout = Some(with_cluster_state(records, model, outstanding));
             }
             Fact::HistoryAccepted => findings.forbid(Invariant::Convergence, self.timeout.take()),

@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn transfer_may_be_long_but_may_not_stall_or_repeat() {
         let chunk = Message::SnapChunk(vec![0].into());
-        synchronises(|it| it.receive(2, 1, &chunk)).assert_holds(Invariant::LearnerCatchesUp);
+        synchronises(|script| script.receive(2, 1, &chunk))
+            .assert_holds(Invariant::LearnerCatchesUp);
         synchronises(|_| ()).assert_violates(Invariant::LearnerCatchesUp);
         synchronises(begin).assert_violates(Invariant::LearnerCatchesUp);
     }
@@ -103,15 +104,15 @@ mod tests {
     #[test]
     fn overload_restarts_the_deadline() {
         let dropped = [Limit::LearnerBacklog.exceeded_by(Offender::Peer(ServerId(2)))];
-        synchronises(|it| it.emit(1, &dropped)).assert_holds(Invariant::LearnerCatchesUp);
+        synchronises(|script| script.emit(1, &dropped)).assert_holds(Invariant::LearnerCatchesUp);
     }
 
     #[test]
     fn operator_is_an_excuse_only_while_an_action_may_keep_the_server_out() {
         let during_action = |moving| {
-            synchronises(|it| {
-                it.world.is_operator_busy = true;
-                it.deploy(|deployment| deployment.moving = moving);
+            synchronises(|script| {
+                script.world.is_operator_busy = true;
+                script.deploy(|deployment| deployment.moving = moving);
             })
         };
         during_action(None).assert_violates(Invariant::LearnerCatchesUp);

@@ -55,8 +55,9 @@ impl Check for LiveSessionKept {
             }
             Fact::Tick(tick) => {
                 for violation in self.committed.drain(..) {
-                    let found =
-                        violation.map(|it| with_cluster_state(vec![it], model, &tick.outstanding));
+                    let found = violation.map(|evidence| {
+                        with_cluster_state(vec![evidence], model, &tick.outstanding)
+                    });
                     findings.forbid(Invariant::LiveSessionKept, found);
                 }
             }
@@ -123,35 +124,35 @@ mod tests {
 
     #[test]
     fn live_session_gets_its_timeout() {
-        expires(|it| it.run_s(29)).assert_violates(Invariant::LiveSessionKept);
-        expires(|it| it.run_s(30)).assert_holds(Invariant::LiveSessionKept);
+        expires(|script| script.run_s(29)).assert_violates(Invariant::LiveSessionKept);
+        expires(|script| script.run_s(30)).assert_holds(Invariant::LiveSessionKept);
     }
 
     #[test]
     fn pause_of_the_leader_does_not_count() {
-        let script = expires(|it| {
-            it.run_s(29);
-            it.wait_s(20);
+        let script = expires(|script| {
+            script.run_s(29);
+            script.wait_s(20);
         });
         script.assert_violates(Invariant::LiveSessionKept);
     }
 
     #[test]
     fn new_leader_restarts_the_timeout() {
-        let script = expires(|it| {
-            it.run_s(20);
-            it.elect(1, 2, &[2, 3]);
-            it.run_s(29);
+        let script = expires(|script| {
+            script.run_s(20);
+            script.elect(1, 2, &[2, 3]);
+            script.run_s(29);
         });
         script.assert_violates(Invariant::LiveSessionKept);
     }
 
     #[test]
     fn heartbeat_counts_only_if_its_server_had_time_to_report_it() {
-        let script = expires(|it| {
-            it.machine(2).works = false;
-            it.tick();
-            it.run_s(29);
+        let script = expires(|script| {
+            script.machine(2).works = false;
+            script.tick();
+            script.run_s(29);
         });
         script.assert_holds(Invariant::LiveSessionKept);
     }

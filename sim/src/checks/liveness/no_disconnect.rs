@@ -37,9 +37,9 @@ impl Check for NoDisconnect {
             });
         }
         let health = model.health();
-        for server in model.servers().iter().filter(|it| it.serves()) {
+        for server in model.servers().iter().filter(|server| server.serves()) {
             let server = u32::from(server.id.0);
-            if tick.lost.iter().all(|it| it.server != server) {
+            if tick.lost.iter().all(|lost| lost.server != server) {
                 let is_recent = |since| seen.at_ns <= since + health.bounds.renewal_ns;
                 findings.count(
                     Invariant::NoDisconnect,
@@ -133,8 +133,8 @@ mod tests {
     use gamekeeper_io::time::NS_PER_S;
 
     fn loses(server: u32, silent_s: u64, partitioned: u16) -> Script {
-        loses_during(server, silent_s, |it| {
-            it.machine(partitioned).reaches_clients = false
+        loses_during(server, silent_s, |script| {
+            script.machine(partitioned).reaches_clients = false
         })
     }
 
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn name_outage_does_not_excuse_a_follower() {
-        loses_during(2, 0, |it| it.world.has_name_outage = true)
+        loses_during(2, 0, |script| script.world.has_name_outage = true)
             .assert_violates(Invariant::NoDisconnect);
     }
 

@@ -97,7 +97,10 @@ impl QuorumCommits {
         model: &ClusterModel,
         findings: &mut Findings,
     ) {
-        let committed_ns = model.progress().delivered_by.map_or(0, |it| it.at_ns);
+        let committed_ns = model
+            .progress()
+            .delivered_by
+            .map_or(0, |delivery| delivery.at_ns);
         let since_ns = period.since_ns.max(self.idle_ns).max(committed_ns);
         let bound_ns =
             ROUND_TRIPS_PER_COMMIT_MAX * period.round_trip_ns + model.health().bounds.request_ns;
@@ -140,8 +143,8 @@ impl QuorumCommits {
             || model
                 .servers()
                 .iter()
-                .filter(|it| it.led_epoch().is_some())
-                .any(|it| reaches_quorum(&it.id))
+                .filter(|server| server.led_epoch().is_some())
+                .any(|leader| reaches_quorum(&leader.id))
         {
             self.leaderless_since_ns = None;
             return Some((model.progress().outstanding_since_ns()?, ExemptionSet::NONE));
@@ -212,8 +215,9 @@ mod tests {
     #[test]
     fn leader_must_commit_although_its_followers_are_partitioned_from_each_other() {
         let stalls = |followers: &[u16]| {
-            let mut script =
-                Script::checking_in(Invariant::QuorumCommits, |it| it.cluster.voters = 4);
+            let mut script = Script::checking_in(Invariant::QuorumCommits, |scenario| {
+                scenario.cluster.voters = 4
+            });
             script.elect(1, 1, followers);
             script.machine(4).works = false;
             script

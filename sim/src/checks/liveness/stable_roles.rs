@@ -112,8 +112,8 @@ impl StableRoles {
         let is_steady = |id: ServerId| {
             self.serving
                 .get(&id)
-                .filter(|it| it.leadership == (leader, epoch))
-                .and_then(|it| it.healthy_since)
+                .filter(|tenure| tenure.leadership == (leader, epoch))
+                .and_then(|tenure| tenure.healthy_since)
                 .is_some_and(is_old)
                 && model.is_healthy_pair(id, leader)
         };
@@ -131,8 +131,8 @@ impl StableRoles {
             let before = self.serving.remove(&server.id);
             if let Some(leadership @ (leader, _)) = server.leadership() {
                 let since = before
-                    .filter(|it| it.leadership == leadership)
-                    .and_then(|it| it.healthy_since);
+                    .filter(|tenure| tenure.leadership == leadership)
+                    .and_then(|tenure| tenure.healthy_since);
                 let healthy_since = model
                     .is_healthy_pair(server.id, leader)
                     .then(|| since.unwrap_or(now_ns));

@@ -75,7 +75,7 @@ fn initial_levels(first: &Configuration, releases: &Releases) -> RangeInclusive<
     let members = || first.members.iter();
     if members().any(|(id, _)| releases.never_upgraded.contains(id)) {
         FeatureLevel::FIRST..=FeatureLevel::FIRST
-    } else if members().any(|(id, it)| it.observes || releases.ever_previous.contains(id)) {
+    } else if members().any(|(id, member)| member.observes || releases.ever_previous.contains(id)) {
         FeatureLevel::FIRST..=FeatureLevel::LATEST
     } else {
         FeatureLevel::LATEST..=FeatureLevel::LATEST
@@ -91,8 +91,8 @@ mod tests {
     #[test]
     fn level_starts_as_high_as_the_initial_members_allow() {
         let bootstrap = |old: u16, level: FeatureLevel| {
-            let mut script = Script::checking_in(Invariant::FeatureLevel, |it| {
-                it.settings.operator.previous_release = vec![old]
+            let mut script = Script::checking_in(Invariant::FeatureLevel, |scenario| {
+                scenario.settings.operator.previous_release = vec![old]
             });
             let first = Configuration {
                 level,
@@ -127,11 +127,15 @@ mod tests {
     #[test]
     fn level_rises_only_once_every_member_is_upgraded() {
         let raise_after_upgrading = |servers: [u16; 3]| {
-            let mut script = Script::checking_in(Invariant::FeatureLevel, |it| {
-                it.settings.operator.previous_release = vec![1, 2, 3, 4]
+            let mut script = Script::checking_in(Invariant::FeatureLevel, |scenario| {
+                scenario.settings.operator.previous_release = vec![1, 2, 3, 4]
             });
             for id in servers {
-                script.deploy(|it| it.releases.install(ServerId(id), FeatureLevel::LATEST));
+                script.deploy(|deployment| {
+                    deployment
+                        .releases
+                        .install(ServerId(id), FeatureLevel::LATEST)
+                });
             }
             script.event(1, Event::Configuration(upgraded(z(1, 1)).into()));
             script

@@ -31,7 +31,7 @@ impl Check for ProbeImpliesVote {
         match seen.fact {
             Fact::Started(_) => {
                 let file = &model.deployment().files[&seen.server()];
-                self.is_listed = file.voters().any(|it| it == seen.server());
+                self.is_listed = file.voters().any(|voter| voter == seen.server());
             }
             Fact::StepBegan(step) if !self.is_settled && step.server.service_state().is_serving => {
                 self.check(seen, step, model, findings)
@@ -53,8 +53,8 @@ impl ProbeImpliesVote {
         let Some(replicas) = model
             .ensembles()
             .main()
-            .map(|it| &it.replicas)
-            .filter(|it| it.counts_on_lost_replica(server))
+            .map(|ensemble| &ensemble.replicas)
+            .filter(|replicas| replicas.counts_on_lost_replica(server))
         else {
             self.is_settled = step.before.role.serves();
             return;

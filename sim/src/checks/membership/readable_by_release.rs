@@ -122,7 +122,7 @@ mod tests {
         let arrivals: [Arrival; 4] = [receive_snapshot, write_snapshot, receive_entry, log_entry];
         for arrive in arrivals {
             let mut script = Script::checking(Invariant::ReadableByRelease);
-            script.deploy(|it| it.releases.is_confirmed = true);
+            script.deploy(|deployment| deployment.releases.is_confirmed = true);
             script.restart(1, |config, _| config.zab.level_max = FeatureLevel::FIRST);
             arrive(&mut script, FeatureLevel::FIRST);
             script.assert_holds(Invariant::ReadableByRelease);
@@ -137,7 +137,7 @@ mod tests {
         let arrivals: [Arrival; 3] = [receive_snapshot, write_snapshot, log_entry];
         for arrive in arrivals {
             let mut script = Script::checking(Invariant::ReadableByRelease);
-            script.deploy(|it| it.releases.is_confirmed = true);
+            script.deploy(|deployment| deployment.releases.is_confirmed = true);
             arrive(&mut script, FeatureLevel::LATEST);
             script.assert_holds(Invariant::ReadableByRelease);
 

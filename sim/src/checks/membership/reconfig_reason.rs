@@ -137,7 +137,9 @@ impl ProcessReconfigs {
         ledger: &mut ReconfigLedger,
     ) {
         match request {
-            Request::Auth(it) if it.auth.as_deref() == Some(SUPER_CREDENTIALS.as_bytes()) => {
+            Request::Auth(packet)
+                if packet.auth.as_deref() == Some(SUPER_CREDENTIALS.as_bytes()) =>
+            {
                 self.superusers.insert(conn);
             }
             Request::Write(WriteRequest::Reconfig(request)) => {
@@ -188,7 +190,7 @@ impl ProcessReconfigs {
                 .learners
                 .settled
                 .iter()
-                .filter(|(_, it)| **it == epoch)
+                .filter(|(_, settled_epoch)| **settled_epoch == epoch)
                 .map(|(id, _)| *id)
                 .collect(),
         }
@@ -212,8 +214,12 @@ impl ProcessReconfigs {
         };
         ledger.requests[pending.index].replied_at = Some(zxid);
         // The configurations that were in force at some time between the request and its reply.
-        let first = self.log.partition_point(|it| it.zxid <= pending.arrived_at);
-        let end = self.log.partition_point(|it| it.zxid <= zxid);
+        let first = self
+            .log
+            .partition_point(|configuration| configuration.zxid <= pending.arrived_at);
+        let end = self
+            .log
+            .partition_point(|configuration| configuration.zxid <= zxid);
         let in_force = self.log.get(first.saturating_sub(1)..end)?;
         let current = in_force.last()?;
         let submitted = &ledger.requests[pending.index];
@@ -255,7 +261,10 @@ impl ProcessReconfigs {
         if !self.superusers.contains(&conn) {
             return Some("the client is not the superuser");
         }
-        match in_force.iter().find(|it| accepts_version(request, it)) {
+        match in_force
+            .iter()
+            .find(|configuration| accepts_version(request, configuration))
+        {
             Some(base) => requested(request, base)
                 .is_none()
                 .then_some("it is malformed"),
@@ -333,7 +342,7 @@ fn membership_of(configuration: &Configuration) -> Membership {
     configuration
         .members
         .iter()
-        .map(|(id, it)| (*id, !it.observes))
+        .map(|(id, member)| (*id, !member.observes))
         .collect()
 }
 
@@ -388,9 +397,10 @@ fn find_effect(
 ) -> Option<&'static str> {
     let requests = &ledger.requests;
     let has_effect = in_force.iter().zip(&in_force[1..]).any(|(before, after)| {
-        let causes = requests.iter().enumerate().filter(|(_, it)| {
-            it.replied_at.is_none_or(|zxid| zxid >= after.zxid)
-                && (may_cause(&it.request, before, after) || has_waited(&it.request, before, after))
+        let causes = requests.iter().enumerate().filter(|(_, submitted)| {
+            submitted.replied_at.is_none_or(|zxid| zxid >= after.zxid)
+                && (may_cause(&submitted.request, before, after)
+                    || has_waited(&submitted.request, before, after))
         });
         let is_documented = may_keep_observers && adds_observers(before, after);
         causes.map(|(index, _)| index).eq([pending.index])
@@ -416,18 +426,26 @@ mod tests {
     fn each_error_needs_its_own_reason() {
         type Change = fn(&mut Submitted, &mut LeaderState);
         let reasons: [(ErrorCode, Change); 7] = [
-            (ErrorCode::ReconfigDisabled, |_, it| it.is_enabled = false),
-            (ErrorCode::Unimplemented, |_, it| it.is_standalone = true),
-            (ErrorCode::NoAuth, |it, _| it.is_authorised = false),
-            (ErrorCode::BadVersion, |it, _| it.request.version = 77),
-            (ErrorCode::BadArguments, |it, _| {
-                it.request.leaving = Some("2,3".into())
+            (ErrorCode::ReconfigDisabled, |_, state| {
+                state.is_enabled = false
             }),
-            (ErrorCode::ReconfigInProgress, |_, it| {
-                it.is_reconfiguring = true
+            (ErrorCode::Unimplemented, |_, state| {
+                state.is_standalone = true
             }),
-            (ErrorCode::NewConfigNoQuorum, |it, _| {
-                it.request.leaving = Some("2".into())
+            (ErrorCode::NoAuth, |submitted, _| {
+                submitted.is_authorised = false
+            }),
+            (ErrorCode::BadVersion, |submitted, _| {
+                submitted.request.version = 77
+            }),
+            (ErrorCode::BadArguments, |submitted, _| {
+                submitted.request.leaving = Some("2,3".into())
+            }),
+            (ErrorCode::ReconfigInProgress, |_, state| {
+                state.is_reconfiguring = true
+            }),
+            (ErrorCode::NewConfigNoQuorum, |submitted, _| {
+                submitted.request.leaving = Some("2".into())
             }),
         ];
         let Event::Configuration(current) = configured(Zxid::ZERO, &[1, 2, 3]) else {

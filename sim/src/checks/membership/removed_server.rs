@@ -142,8 +142,8 @@ mod tests {
 
     /// The leader has applied the removal of server 4 at zxid 1.2.
     fn after_removal(reconfig_enabled: bool) -> Script {
-        let mut script = Script::checking_in(Invariant::RemovedServer, |it| {
-            it.settings.operator.reconfig_enabled = reconfig_enabled
+        let mut script = Script::checking_in(Invariant::RemovedServer, |scenario| {
+            scenario.settings.operator.reconfig_enabled = reconfig_enabled
         });
         script.elect(1, 1, &[2, 3, 4]);
         script.events(
@@ -173,10 +173,10 @@ mod tests {
     #[test]
     fn server_gets_data_while_the_operator_adds_it_again() {
         let mut script = after_removal(true);
-        script.deploy(|it| it.desired.observers = [ServerId(4)].into());
+        script.deploy(|deployment| deployment.desired.observers = [ServerId(4)].into());
         script.send(1, 4, &proposal(z(1, 3)));
         script.assert_exempt(Invariant::RemovedServer, Exemption::AskedToReturn);
-        script.deploy(|it| it.desired.observers.clear());
+        script.deploy(|deployment| deployment.desired.observers.clear());
         script.send(1, 4, &proposal(z(1, 4)));
         script.assert_violates(Invariant::RemovedServer);
     }

@@ -83,8 +83,8 @@ impl Succession {
         let supporters = model
             .servers()
             .iter()
-            .filter(|it| it.leadership() == Some((from, epoch)))
-            .map(|it| it.id)
+            .filter(|server| server.leadership() == Some((from, epoch)))
+            .map(|server| server.id)
             .filter(|id| self.reaches(*id, [from, to]))
             .collect();
         Some(Transfer {
@@ -97,14 +97,18 @@ impl Succession {
     }
 
     fn reaches(&self, id: ServerId, peers: [ServerId; 2]) -> bool {
-        let is_up = |a, b| self.contacts.get(&(a, b)).is_some_and(|it| it.is_up);
+        let is_up = |a, b| {
+            self.contacts
+                .get(&(a, b))
+                .is_some_and(|contact| contact.is_up)
+        };
         peers
             .into_iter()
             .all(|peer| peer == id || is_up(id, peer) && is_up(peer, id))
     }
 
     fn update_contacts(&mut self, now_ns: u64, model: &ClusterModel) {
-        let ids = || model.servers().iter().map(|it| it.id);
+        let ids = || model.servers().iter().map(|server| server.id);
         for a in ids() {
             for b in ids().filter(|b| *b != a) {
                 if model.is_healthy_pair(a, b) {
@@ -173,7 +177,7 @@ mod tests {
     /// Transfers the leadership to server 2, but elects `winner`.
     fn transfer(mut script: Script, winner: u16) -> Script {
         let probes = [Probe::TransferBegan, Probe::Transferred];
-        let outputs = probes.map(|it| Output::Event(Event::Probe(it)));
+        let outputs = probes.map(|probe| Output::Event(Event::Probe(probe)));
         script.step(1, Input::TransferLeadership(ServerId(2)), &outputs);
         script.elect(winner, 2, &[1]);
         script.tick();

@@ -37,12 +37,9 @@ impl Check for ClientReleased {
 }
 
 fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
-    for connection in run
-        .connections
-        .all
-        .iter()
-        .filter(|it| cause.servers == [it.server] && cause.voters != [it.server])
-    {
+    for connection in run.connections.all.iter().filter(|connection| {
+        cause.servers == [connection.server] && cause.voters != [connection.server]
+    }) {
         let Some((due_ns, condition)) = release_due(run, cause, connection.timeout_ms) else {
             break;
         };
@@ -74,13 +71,15 @@ fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings
     if !is_isolation(cause) || cause.voters == cause.servers {
         return;
     }
-    let mut attempts = run.lost.iter().filter(|it| {
-        cause.servers == [it.server as u16]
-            && it.connected >= cause.start_ns + isolation_ms(run) * NS_PER_MS
-            && it.until < cause.healed_ns.min(run.end_ns)
+    let mut attempts = run.lost.iter().filter(|lost| {
+        cause.servers == [lost.server as u16]
+            && lost.connected >= cause.start_ns + isolation_ms(run) * NS_PER_MS
+            && lost.until < cause.healed_ns.min(run.end_ns)
     });
-    let is_only_cause = |it: &LostConnection| acts_alone(run, cause, it.until);
-    let Some(rejected) = attempts.find(|it| it.since == it.until && is_only_cause(it)) else {
+    let is_only_cause = |lost: &LostConnection| acts_alone(run, cause, lost.until);
+    let Some(rejected) =
+        attempts.find(|attempt| attempt.since == attempt.until && is_only_cause(attempt))
+    else {
         return;
     };
     let bound_ns = run.delays.response_ms() * NS_PER_MS;
@@ -123,7 +122,7 @@ fn acts_alone(run: &ClientView<'_>, cause: &Cause, at_ns: u64) -> bool {
     causes.len() == 1
         || causes
             .iter()
-            .all(|it| is_isolation(it) && it.start_ns >= cause.start_ns)
+            .all(|other| is_isolation(other) && other.start_ns >= cause.start_ns)
 }
 
 /// The time within which a server must notice that it reaches no peer.
@@ -235,8 +234,8 @@ mod tests {
     fn a_long_sync_limit_still_leaves_a_third_of_the_timeout_to_move() {
         let release_at = |at_s| {
             let faults = [isolate(1, 100..150)];
-            let episode = Episode::new_in(Invariant::ClientReleased, &faults, |it| {
-                it.settings.timing.sync_limit = 15
+            let episode = Episode::new_in(Invariant::ClientReleased, &faults, |scenario| {
+                scenario.settings.timing.sync_limit = 15
             });
             episode.disconnect(at_s).end()
         };

@@ -41,7 +41,7 @@ impl<'a> ClientView<'a> {
         let leaves_fault_model = scenario
             .plan
             .iter()
-            .any(|it| it.fault.is_outside_fault_model());
+            .any(|planned| planned.fault.is_outside_fault_model());
         Some(ClientView {
             scenario,
             delays: Delays::of(scenario),
@@ -58,7 +58,7 @@ impl<'a> ClientView<'a> {
 
     /// Like [`ClientView::of`], but also `None` for a storm, whose faults never let the ensemble settle.
     pub fn of_episode(seen: &Observation<'a>, model: &'a ClusterModel) -> Option<ClientView<'a>> {
-        ClientView::of(seen, model).filter(|it| it.scenario.settings.kind == Kind::Episode)
+        ClientView::of(seen, model).filter(|view| view.scenario.settings.kind == Kind::Episode)
     }
 
     /// When the expiry of a connection's session was committed, if it has expired.
@@ -80,7 +80,11 @@ impl<'a> ClientView<'a> {
         let mut chain = Vec::new();
         let mut recovered_ns = 0;
         let mut settled_ns = 0;
-        for cause in self.causes.iter().take_while(|it| it.start_ns <= at_ns) {
+        for cause in self
+            .causes
+            .iter()
+            .take_while(|cause| cause.start_ns <= at_ns)
+        {
             if recovered_ns < cause.start_ns && settled_ns < at_ns {
                 chain.clear();
             }

@@ -78,13 +78,15 @@ fn transit_ms_max(run: &ClientView<'_>) -> u64 {
     let burst_bytes = workloads
         .clone()
         // These pipelines are not in the history, and delay no client that is.
-        .filter(|it| it.kind != WorkloadKind::Slow)
+        .filter(|workload| workload.kind != WorkloadKind::Slow)
         // Without a pipeline, this workload only writes, so its responses are short.
-        .filter(|it| it.kind != WorkloadKind::Bursts || it.pipeline > 1)
-        .map(|it| it.pipeline * it.value_bytes_max)
+        .filter(|workload| workload.kind != WorkloadKind::Bursts || workload.pipeline > 1)
+        .map(|workload| workload.pipeline * workload.value_bytes_max)
         .max();
     let round_trips = 1 + 2 * burst_bytes.unwrap_or(0) / run.scenario.network.window_bytes;
-    let pauses = workloads.clone().any(|it| it.kind == WorkloadKind::Swarm);
+    let pauses = workloads
+        .clone()
+        .any(|workload| workload.kind == WorkloadKind::Swarm);
     round_trips * run.delays.client_round_trip_ms
         + run.delays.network_tail_ms
         + u64::from(pauses) * READ_PAUSE_MS_MAX

@@ -98,7 +98,7 @@ fn reason_to_keep(
     let ended_ns = if is_survivor {
         first.start_ns
     } else {
-        causes.iter().map(|it| it.end_ns).fold(0, u64::max)
+        causes.iter().map(|cause| cause.end_ns).fold(0, u64::max)
     };
     // A server cannot know when an outage will end, so it must treat the beginning of a long
     // one like a short one.
@@ -107,9 +107,13 @@ fn reason_to_keep(
         .min(ended_ns.saturating_add(run.delays.failover_ms() * NS_PER_MS));
     let outage_ms = (until_ns - first.start_ns) / NS_PER_MS + renewal_ms;
     // The other servers cannot tell a power cut from a partition.
-    if is_survivor && !is_failover || causes.iter().all(|it| it.severity() == Severity::Delay) {
+    if is_survivor && !is_failover
+        || causes
+            .iter()
+            .all(|cause| cause.severity() == Severity::Delay)
+    {
         let short_ms = if !is_sole_voter {
-            let current_ms = if causes.iter().all(|it| it.delays_peers()) {
+            let current_ms = if causes.iter().all(|cause| cause.delays_peers()) {
                 sync_limit_ms * 7 / 8
             } else {
                 sync_limit_ms / 2

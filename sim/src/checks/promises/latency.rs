@@ -103,7 +103,7 @@ fn check_settled_wait(
     let is_settled = |ns| {
         run.causes_at(ns, notice_ms)
             .iter()
-            .all(|it| it.kind == CauseKind::Bootstrap)
+            .all(|cause| cause.kind == CauseKind::Bootstrap)
     };
     let has_settled = is_settled(wait_ns.end.saturating_sub(bound_ns)) && is_settled(wait_ns.end);
     findings.require_unless(
@@ -153,10 +153,10 @@ fn check_disk_wait(
     let may_lack_space = run
         .causes
         .iter()
-        .take_while(|it| it.start_ns <= due_ns)
-        .any(|it| {
+        .take_while(|cause| cause.start_ns <= due_ns)
+        .any(|cause| {
             matches!(
-                it.kind,
+                cause.kind,
                 CauseKind::Fault(Fault::DiskFull { .. }) | CauseKind::Action(_)
             )
         });

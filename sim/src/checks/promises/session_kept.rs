@@ -49,7 +49,7 @@ fn check_expiry(run: &ClientView<'_>, connection: &ClientConnection, findings: &
     let can_move = run.delays.renewal_ms() + 2 * run.delays.client_round_trip_ms < MOVE_MS_MIN;
     let exemptions = run.rollback
         | Exemption::OverlappingFaults.when(causes.len() > 1)
-        | Exemption::SevereFault.when(!causes.iter().all(|it| is_survivable(it)))
+        | Exemption::SevereFault.when(!causes.iter().all(|cause| is_survivable(cause)))
         | Exemption::SlowMove.when(!causes.is_empty() && !can_move)
         | Exemption::CannotReconnect.when(!can_reconnect(run, connection, &causes));
     let what = || {
@@ -84,22 +84,22 @@ fn can_reconnect(run: &ClientView<'_>, connection: &ClientConnection, causes: &[
     let is_operated = run
         .causes
         .iter()
-        .any(|it| matches!(it.kind, CauseKind::Action(_)));
+        .any(|cause| matches!(cause.kind, CauseKind::Action(_)));
     let is_unaffected = |server: u32| {
         !is_operated
             && causes
                 .iter()
-                .filter(|it| it.kind != CauseKind::Bootstrap)
-                .all(|it| {
+                .filter(|cause| cause.kind != CauseKind::Bootstrap)
+                .all(|cause| {
                     outlasts_failover
-                        && it.voters.len() >= 3
-                        && !it.servers.contains(&(server as u16))
+                        && cause.voters.len() >= 3
+                        && !cause.servers.contains(&(server as u16))
                 })
     };
     (0..).zip(clients_of(run.scenario)).any(|(number, client)| {
         connection.address.as_deref() == Some(&client_ip(number).to_string())
             && (client.servers.len() == usize::from(servers)
-                || client.servers.iter().all(|it| is_unaffected(it.id)))
+                || client.servers.iter().all(|listed| is_unaffected(listed.id)))
             && connection.timeout_ms
                 >= timeout_ms_min.max(backoffs * u64::from(client.spec.backoff_ms_max))
     })
@@ -169,9 +169,11 @@ mod tests {
         expire_at(140, &faults(Direction::Both)).assert_violates(Invariant::SessionKept);
         expire_at(140, &faults(Direction::In))
             .assert_exempt(Invariant::SessionKept, Exemption::SevereFault);
-        let alone = Episode::new_in(Invariant::SessionKept, &faults(Direction::Both), |it| {
-            it.cluster.voters = 1
-        });
+        let alone = Episode::new_in(
+            Invariant::SessionKept,
+            &faults(Direction::Both),
+            |scenario| scenario.cluster.voters = 1,
+        );
         alone
             .expire(140)
             .end()
@@ -182,8 +184,8 @@ mod tests {
     fn a_client_that_knows_one_server_survives_a_fault_of_another() {
         let without = |server| {
             let faults = [isolate(server, 100..150)];
-            let pinned = Episode::new_in(Invariant::SessionKept, &faults, |it| {
-                it.settings.workloads[0].servers = vec![1]
+            let pinned = Episode::new_in(Invariant::SessionKept, &faults, |scenario| {
+                scenario.settings.workloads[0].servers = vec![1]
             });
             pinned.expire(140).end()
         };

@@ -23,7 +23,10 @@ impl Check for CommittedLogIsDurable {
         let Fact::Event(&Event::Delivered { zxid, .. }) = seen.fact else {
             return;
         };
-        let Some(replicas) = model.replicas(seen).filter(|it| zxid > it.committed_before) else {
+        let Some(replicas) = model
+            .replicas(seen)
+            .filter(|replicas| zxid > replicas.committed_before)
+        else {
             return;
         };
         // Do not count a replica whose current epoch is older than the entry's epoch, because that

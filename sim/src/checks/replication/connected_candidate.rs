@@ -31,13 +31,13 @@ impl Check for ConnectedCandidate {
         let links = &model.process(seen).links;
         let is_candidate = message
             .status()
-            .is_some_and(|it| it.vote() == Some(it.replica));
+            .is_some_and(|status| status.vote() == Some(status.replica));
         if is_candidate && links.peer(link).is_some() {
             let is_linked = |voter: ReplicaId| {
                 voter.server == seen.server()
                     || links
                         .iter()
-                        .any(|it| it.is_open() && it.peer == voter.server)
+                        .any(|link| link.is_open() && link.peer == voter.server)
             };
             let has_quorum = step
                 .server

@@ -144,12 +144,15 @@ impl PromptDelivery {
             return None;
         }
         // What has arrived on a link no longer counts once that link is closed.
-        self.learners.retain(|_, it| links.peer(it.link).is_some());
+        self.learners
+            .retain(|_, learner| links.peer(learner.link).is_some());
         self.committed
             .take_if(|(link, _)| links.peer(*link).is_none());
         let durable_on = |voter: ReplicaId| match self.learners.get(&voter.server) {
             _ if voter.server == me => self.durable,
-            Some(it) if it.is_synced && it.incarnation == voter.incarnation => it.durable,
+            Some(learner) if learner.is_synced && learner.incarnation == voter.incarnation => {
+                learner.durable
+            }
             Some(_) | None => Zxid::ZERO,
         };
         let committed = match server.role() {

@@ -50,7 +50,7 @@ impl Check for Protocol {
                 });
             }
             Fact::ClientsReported(error) => {
-                let found = error.map(|it| cite_protocol_error(model.scenario(), it));
+                let found = error.map(|error| cite_protocol_error(model.scenario(), error));
                 findings.forbid(Invariant::Protocol, found);
             }
             _ => {}

@@ -68,8 +68,8 @@ mod tests {
             Limit::LearnerBacklog,
             Offender::Peer(ServerId(2)),
         ));
-        let mut script = Script::checking_in(Invariant::RetainedHistory, |it| {
-            it.settings.sizes.sync_backlog_bytes_max = 1_000
+        let mut script = Script::checking_in(Invariant::RetainedHistory, |scenario| {
+            scenario.settings.sizes.sync_backlog_bytes_max = 1_000
         });
         script.elect(1, 1, &[2]);
         script.send(1, 2, &Message::Diff { from: z(1, 0) });

@@ -28,7 +28,7 @@ impl Check for BoundedStep {
             let replays = step.before.role == Role::Recovering
                 || step
                     .events()
-                    .any(|it| matches!(it, Event::Established { .. }));
+                    .any(|event| matches!(event, Event::Established { .. }));
             let exemptions = Exemption::LogReplay.when(replays);
             let work_max = step.before.work_max;
             findings.require_unless(Invariant::BoundedStep, exemptions, work <= work_max, || {

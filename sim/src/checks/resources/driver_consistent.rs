@@ -18,7 +18,8 @@ inventory::submit!(Registration::new::<DriverConsistent>(
 impl Check for DriverConsistent {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {
         if let Fact::DriverChecked(error) = seen.fact {
-            let found = error.map(|it| seen.cite(format!("has an inconsistent client: {it}")));
+            let found =
+                error.map(|error| seen.cite(format!("has an inconsistent client: {error}")));
             findings.forbid(Invariant::DriverConsistent, found);
         }
     }

@@ -113,7 +113,7 @@ impl LeaderLimits {
                         && let Some(root) = rest.strip_suffix("/zookeeper_stats")
                     {
                         let found = self.check_quota(zxid, root, &proposal, sizes);
-                        findings.forbid(Invariant::QuotaRate, found.map(|it| seen.cite(it)));
+                        findings.forbid(Invariant::QuotaRate, found.map(|what| seen.cite(what)));
                     }
                 }
                 // The earlier batches of a close belong to no session.
@@ -131,7 +131,7 @@ impl LeaderLimits {
             findings.forbid_unless(
                 Invariant::BoundedBatch,
                 findings.outside(Scope::FaultModel),
-                found.map(|it| seen.cite(it)),
+                found.map(|what| seen.cite(what)),
             );
         }
     }
@@ -179,7 +179,10 @@ impl LeaderLimits {
 /// Checks the size of one batch of a close. A single node is always allowed.
 fn check_close(zxid: Zxid, paths: &[&Arc<str>], bytes_max: u64) -> Option<String> {
     // Each deletion changes the parent too.
-    let bytes: usize = paths.iter().map(|it| 2 * (CHANGE_BYTES + it.len())).sum();
+    let bytes: usize = paths
+        .iter()
+        .map(|path| 2 * (CHANGE_BYTES + path.len()))
+        .sum();
     (paths.len() > 1 && bytes as u64 > bytes_max).then(|| {
         format!(
             "deletes {} nodes of a closing session at zxid {zxid}, which count as {bytes} bytes; \

@@ -102,7 +102,7 @@ impl Check for MemoryAudit {
                     model.log().get(zxid)
                 };
                 self.replication
-                    .record_delivered(zxid, entry.map_or(0, |it| it.bytes));
+                    .record_delivered(zxid, entry.map_or(0, |commit| commit.bytes));
             }
             Fact::Idle => self.audit(seen, model, findings),
             _ => {}

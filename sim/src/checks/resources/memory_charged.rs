@@ -54,8 +54,8 @@ impl Check for MemoryCharged {
             // A leader sends entries from memory, so it has held them before or after this step.
             Fact::Sent { message, .. } if message.is(MessageKind::Propose) => {
                 let pool = Pool::of(process);
-                let charges =
-                    [before, &pool.charges].map(|it| it[Use::Replication] + it[Use::History]);
+                let charges = [before, &pool.charges]
+                    .map(|charges| charges[Use::Replication] + charges[Use::History]);
                 let least = message
                     .bytes()
                     .len()
@@ -82,8 +82,9 @@ impl Check for MemoryCharged {
 /// True if a notification must have waited since an earlier step, because neither a transaction nor
 /// a `setWatches` can have triggered it now.
 fn was_queued(step: &Step<'_>, conn: ConnId, process: &Process) -> bool {
-    let sets_watches =
-        |it: &PendingRequest| matches!(it.op, Some(OpCode::SetWatches | OpCode::SetWatches2));
+    let sets_watches = |request: &PendingRequest| {
+        matches!(request.op, Some(OpCode::SetWatches | OpCode::SetWatches2))
+    };
     step.before.applied == step.server.applied()
         && process.client_sockets.of(conn).is_some()
         && !process.connections[conn].pending.iter().any(sets_watches)

@@ -124,7 +124,7 @@ impl MemoryRejection {
             .client_sockets
             .all
             .values()
-            .rfind(|it| it.addr == addr)
+            .rfind(|socket| socket.addr == addr)
         else {
             return;
         };

@@ -113,7 +113,7 @@ impl NothingLeft {
         server: &dyn Internals,
         links: &Links,
     ) -> Option<Evidence> {
-        let exists = |link| links.get(link).is_some_and(|it| !it.is_closed);
+        let exists = |link| links.get(link).is_some_and(|link| !link.is_closed);
         let is_incoming = self.incoming.is_some_and(|stage| match stage {
             Incoming::Receiving(link) => exists(link),
             Incoming::Installing => true,
@@ -121,8 +121,10 @@ impl NothingLeft {
         let describe_if_gone = |(table, owner): (&str, Owner)| {
             let owner = match owner {
                 Owner::Link(link) => (!exists(link)).then(|| "a link that has ended".into()),
-                Owner::Peer(peer) => (!links.iter().any(|it| it.peer == peer && it.is_open()))
-                    .then(|| format!("server {peer}, with which it has no link")),
+                Owner::Peer(peer) => {
+                    (!links.iter().any(|link| link.peer == peer && link.is_open()))
+                        .then(|| format!("server {peer}, with which it has no link"))
+                }
                 Owner::OutgoingSnapshot(link) => (!exists(link) || !self.outgoing.contains(&link))
                     .then(|| "a snapshot that it no longer sends".into()),
                 Owner::IncomingSnapshot => {
@@ -152,7 +154,7 @@ impl NothingLeft {
         let session_ms = (TIMEOUT_TICKS_MAX + 2) * process.config().zab.tick_ms;
         let linger_ns = (session_ms.max(SESSIONLESS_CONN_MS_MAX) + 1_000) * NS_PER_MS;
         let is_old = |ns: &u64| ns + linger_ns < seen.at_ns;
-        let is_gone = |it: &Connection| is_old(&it.last_input_ns);
+        let is_gone = |connection: &Connection| is_old(&connection.last_input_ns);
         let connections = &process.connections;
         let describe_if_gone = |(table, owner): (&str, Owner)| {
             let owner = match owner {
@@ -162,7 +164,7 @@ impl NothingLeft {
                     .then(|| format!("connection {}, whose client is gone", conn.0)),
                 Owner::Address(addr) => connections
                     .iter()
-                    .all(|it| it.addr.ip() != addr || is_gone(it))
+                    .all(|connection| connection.addr.ip() != addr || is_gone(connection))
                     .then(|| format!("{addr}, which has no connection")),
                 // A removed server never learns that a session has ended.
                 Owner::Session(id) => (model.sessions().ended_ns.get(&id).is_some_and(is_old)

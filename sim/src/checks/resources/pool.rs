@@ -74,7 +74,7 @@ impl<'a> Pool<'a> {
                 .client_sockets
                 .all
                 .values()
-                .filter_map(|it| need_of(it, self.process))
+                .filter_map(|socket| need_of(socket, self.process))
                 .any(|need| !self.has_room(need))
     }
 
@@ -87,7 +87,7 @@ impl<'a> Pool<'a> {
             .all
             .values()
             .take_while(move |_| stops_readers)
-            .filter(|it| it.output.unsent_bytes > 0)
+            .filter(|socket| socket.output.unsent_bytes > 0)
             .filter_map(ClientSocket::conn)
     }
 }
@@ -207,6 +207,6 @@ pub fn forbid_while_running(
     findings.forbid_unless(
         invariant,
         Exemption::Stopping.when(process.is_stopping),
-        found.map(|it| seen.cite(it)),
+        found.map(|what| seen.cite(what)),
     );
 }

@@ -52,7 +52,7 @@ impl Check for PromptHeartbeat {
                 let waiting = self.sockets.entry(*id).or_default();
                 // An earlier heartbeat may never reach the socket.
                 let late = find_late(waiting, socket.stream.written, quantum_bytes);
-                findings.forbid(Invariant::PromptHeartbeat, late.map(|it| seen.cite(it)));
+                findings.forbid(Invariant::PromptHeartbeat, late.map(|what| seen.cite(what)));
                 waiting.push_back((heartbeat, socket.stream.written));
             }
             Fact::SocketWritten { socket, .. } => {
@@ -63,7 +63,8 @@ impl Check for PromptHeartbeat {
                     if let Some(late) = find_late(waiting, *written, quantum_bytes) {
                         findings.forbid(Invariant::PromptHeartbeat, Some(seen.cite(late)));
                     }
-                    if let Some(index) = waiting.iter().position(|(it, _)| it == heartbeat) {
+                    if let Some(index) = waiting.iter().position(|(queued, _)| queued == heartbeat)
+                    {
                         waiting.remove(index);
                     }
                 }

@@ -60,7 +60,7 @@ impl ReplicationSizes {
         sockets
             .all
             .values()
-            .map(|it| it.refused_bytes.saturating_sub(HANDSHAKE_BYTES))
+            .map(|socket| socket.refused_bytes.saturating_sub(HANDSHAKE_BYTES))
             .chain([entries])
             .map(|bytes| bytes.saturating_sub(rounding_bytes))
             .sum()
@@ -70,13 +70,13 @@ impl ReplicationSizes {
     pub fn idle_bytes_max(&self, sockets: &PeerSockets) -> Option<usize> {
         let is_idle = self.logged.is_some()
             && self.logged == self.delivered
-            && sockets.all.values().all(|it| it.refused_bytes == 0);
+            && sockets.all.values().all(|socket| socket.refused_bytes == 0);
         is_idle.then(|| {
             IDLE_BYTES
                 + sockets
                     .all
                     .values()
-                    .map(|it| KEPT_OUTPUT_BYTES.min(2 * it.write_bytes_max))
+                    .map(|socket| KEPT_OUTPUT_BYTES.min(2 * socket.write_bytes_max))
                     .sum::<usize>()
         })
     }

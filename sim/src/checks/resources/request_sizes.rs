@@ -101,7 +101,7 @@ fn acl_bytes(frame: &ClientFrame<'_>) -> RangeInclusive<usize> {
     let acl = acl.unwrap_or_default();
     let entries = acl.len();
     // The server may drop duplicates, and the entries beyond the limit.
-    let distinct = BTreeSet::from_iter(acl.iter().filter(|it| it.id.scheme != "auth"));
+    let distinct = BTreeSet::from_iter(acl.iter().filter(|entry| entry.id.scheme != "auth"));
     let kept = distinct.len().min(ACL_ENTRIES_MAX);
     kept * size_of::<Acl>()..=entries.min(2 * ACL_ENTRIES_MAX) * ACL_ENTRY_BYTES
 }

@@ -87,7 +87,7 @@ impl Check for Watches {
                 {
                     findings.forbid(
                         Invariant::WatchRejection,
-                        verdict.err().map(|it| seen.cite(it)),
+                        verdict.err().map(|what| seen.cite(what)),
                     );
                 }
             }
@@ -96,7 +96,7 @@ impl Check for Watches {
                 Output::Event(Event::Notice(Notice::LimitExceeded(Limit::WatchMemory, client))),
             ) => {
                 let found = self.check_limit(*client, process);
-                findings.forbid(Invariant::WatchRejection, found.map(|it| seen.cite(it)));
+                findings.forbid(Invariant::WatchRejection, found.map(|what| seen.cite(what)));
             }
             Fact::StepEnded(step) if step.input.is_some() => {
                 while !process.last_step.service.is_freeing_watches
@@ -121,7 +121,7 @@ impl Watches {
         let each = self
             .conns
             .iter()
-            .map(|(conn, it)| it.bytes_min(&process.connections[*conn]));
+            .map(|(conn, watches)| watches.bytes_min(&process.connections[*conn]));
         // Connections may share their paths.
         let least = each.max().unwrap_or(0);
         let most: usize = self.conns.values().map(Watcher::bytes).sum();
@@ -149,7 +149,10 @@ impl Watches {
         for (conn, watcher) in &mut self.conns {
             let connection = &process.connections[*conn];
             let is_named = client == Offender::Address(connection.addr)
-                || Some(client) == connection.grant.map(|it| Offender::Session(it.session));
+                || Some(client)
+                    == connection
+                        .grant
+                        .map(|grant| Offender::Session(grant.session));
             let margin =
                 by_address[&connection.addr.ip()].min(limits.bytes / 8) + limits.bytes / 16;
             if is_named && all + margin > limits.bytes {
@@ -284,9 +287,9 @@ fn watches_of(request: &Request) -> Vec<(Arc<str>, u8)> {
 
 fn watch_of(read: &ReadRequest) -> Option<(&Arc<str>, u8)> {
     Some(match read {
-        ReadRequest::Exists(it) | ReadRequest::GetData(it) if it.watch => (&it.path, DATA),
-        ReadRequest::GetChildren(it) | ReadRequest::GetChildren2(it) if it.watch => {
-            (&it.path, CHILD)
+        ReadRequest::Exists(read) | ReadRequest::GetData(read) if read.watch => (&read.path, DATA),
+        ReadRequest::GetChildren(read) | ReadRequest::GetChildren2(read) if read.watch => {
+            (&read.path, CHILD)
         }
         ReadRequest::AddWatch { path, mode } => match mode {
             AddWatchMode::Persistent => (path, PERSISTENT),

@@ -37,7 +37,7 @@ impl Check for BoundedLeaderWait {
             .connections
             .served()
             .values()
-            .min_by_key(|it| (it.is_read_only, it.timeout_ms))
+            .min_by_key(|grant| (grant.is_read_only, grant.timeout_ms))
         {
             let exemptions = Exemption::ReadOnlyMode.when(first.is_read_only);
             let is_in_time = waited_ms <= first.timeout_ms * 2 / 3;

@@ -28,7 +28,7 @@ impl Check for BoundedStaleness {
         match seen.fact {
             Fact::Response { conn, .. } => {
                 let grant = model.process(seen).connections.grant(conn);
-                self.served = grant.map(|it| it.session).or(self.served);
+                self.served = grant.map(|grant| grant.session).or(self.served);
             }
             Fact::StepEnded(step) => {
                 if let Some(session) = self.served.take()

@@ -46,12 +46,12 @@ impl Check for CurrentSync {
                     let found = model
                         .log()
                         .next_after(zxid)
-                        .filter(|it| it.at_ns < sync.arrived_ns)
-                        .map(|it| {
+                        .filter(|commit| commit.at_ns < sync.arrived_ns)
+                        .map(|commit| {
                             seen.cite(format!(
                             "completes a sync (xid {}) at zxid {zxid}, but zxid {} was committed \
                              before it arrived",
-                            sync.xid, it.zxid
+                            sync.xid, commit.zxid
                         ))
                         });
                     findings.forbid(Invariant::CurrentSync, found);

@@ -106,9 +106,9 @@ mod tests {
 
     #[test]
     fn a_sole_voter_expires_nothing_once_a_write_has_taken_a_tick() {
-        let mut script = Script::checking_in(Invariant::ExpiryDuringStall, |it| {
-            it.cluster.voters = 1;
-            it.cluster.spares = 0;
+        let mut script = Script::checking_in(Invariant::ExpiryDuringStall, |scenario| {
+            scenario.cluster.voters = 1;
+            scenario.cluster.spares = 0;
         });
         script.elect(1, 1, &[]);
         script.event(1, proposed(z(1, 1), 1));

@@ -23,7 +23,10 @@ impl Check for FinalExpiry {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         match seen.fact {
             Fact::Response { conn, frame, .. } => {
-                if frame.connect.as_ref().is_some_and(|it| it.timeout_ms <= 0)
+                if frame
+                    .connect
+                    .as_ref()
+                    .is_some_and(|response| response.timeout_ms <= 0)
                     && let Some(connection) = model.process(seen).connections.get(conn)
                     && !connection.is_closed
                 {
@@ -38,7 +41,7 @@ impl Check for FinalExpiry {
                         .sessions()
                         .open
                         .get(&request.session)
-                        .is_none_or(|it| it.password != Some(given));
+                        .is_none_or(|session| session.password != Some(given));
                     findings.require(Invariant::FinalExpiry, has_ended, || {
                         seen.cite(format!(
                             "reported session {:#x} as expired, but the expiry is not committed",

@@ -74,7 +74,9 @@ impl LateResponse {
                 self.gated.remove(&conn)?.then_some(conn)
             }
             Fact::Response { conn, frame, .. }
-                if frame.header.is_none_or(|it| it.xid != xid::NOTIFICATION) =>
+                if frame
+                    .header
+                    .is_none_or(|header| header.xid != xid::NOTIFICATION) =>
             {
                 let Some(has_response) = self.gated.get_mut(&conn) else {
                     return frame.header.map(|_| conn);
@@ -82,7 +84,7 @@ impl LateResponse {
                 // A client trusts nothing once its credentials have been rejected.
                 *has_response = frame
                     .header
-                    .is_none_or(|it| it.err != ErrorCode::AuthFailed.to_wire());
+                    .is_none_or(|header| header.err != ErrorCode::AuthFailed.to_wire());
                 None
             }
             _ => None,

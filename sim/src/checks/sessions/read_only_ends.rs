@@ -23,16 +23,16 @@ impl Check for ReadOnlyEnds {
         match seen.fact {
             Fact::Response { conn, frame, .. } if frame.connect.is_some() => {
                 let grant = model.process(seen).connections.grant(conn);
-                self.was_read_only |= grant.is_some_and(|it| it.is_read_only);
+                self.was_read_only |= grant.is_some_and(|grant| grant.is_read_only);
             }
             Fact::StepEnded(step) if self.was_read_only && step.server.role().serves() => {
                 let served = model.process(seen).connections.served();
-                let kept = served.values().find(|it| it.is_read_only);
+                let kept = served.values().find(|grant| grant.is_read_only);
                 self.was_read_only = kept.is_some();
-                let found = kept.map(|it| {
+                let found = kept.map(|grant| {
                     seen.cite(format!(
                         "serves session {:#x} in read-only mode, although there is a leader",
-                        it.session.0
+                        grant.session.0
                     ))
                 });
                 findings.forbid(Invariant::ReadOnlyEnds, found);

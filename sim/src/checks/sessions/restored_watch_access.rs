@@ -35,7 +35,9 @@ impl Check for RestoredWatchAccess {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         match seen.fact {
             Fact::Response { conn, frame, .. } => {
-                if frame.header.is_some_and(|it| it.zxid == RESTORED_ZXID)
+                if frame
+                    .header
+                    .is_some_and(|header| header.zxid == RESTORED_ZXID)
                     && let Some(event) = frame.notification()
                     && event.kind != EventType::NodeDeleted
                 {

@@ -33,18 +33,18 @@ impl Check for SessionLease {
             let connections = &model.process(seen).connections;
             if !connections
                 .iter()
-                .filter_map(|it| it.grant)
-                .any(|it| it.session == session)
+                .filter_map(|connection| connection.grant)
+                .any(|grant| grant.session == session)
             {
                 continue;
             }
             let kept = connections
                 .served()
                 .iter()
-                .filter(|(conn, it)| it.session == session && !closes_silently(step, **conn))
-                .min_by_key(|(_, it)| it.is_read_only);
+                .filter(|(conn, grant)| grant.session == session && !closes_silently(step, **conn))
+                .min_by_key(|(_, grant)| grant.is_read_only);
             let exemptions =
-                Exemption::ReadOnlyMode.when(kept.is_some_and(|(_, it)| it.is_read_only));
+                Exemption::ReadOnlyMode.when(kept.is_some_and(|(_, grant)| grant.is_read_only));
             let found = kept.map(|(conn, _)| {
                 seen.cite(format!(
                     "still serves {conn:?}, although the expiry of its session {:#x} is committed",
@@ -57,7 +57,8 @@ impl Check for SessionLease {
 }
 
 fn closes_silently(step: &Step<'_>, conn: ConnId) -> bool {
-    let is_frame = |it: &Output| matches!(it, Output::ClientSend { conn: to, .. } if *to == conn);
+    let is_frame =
+        |output: &Output| matches!(output, Output::ClientSend { conn: to, .. } if *to == conn);
     step.outputs.contains(&Output::ClientClose { conn }) && !step.outputs.iter().any(is_frame)
 }
 

@@ -24,11 +24,11 @@ impl Check for SessionPassword {
             && !connection.is_closed
         {
             let request = connection.connect.as_ref();
-            if request.is_some_and(|it| it.session == SessionId::NONE) {
+            if request.is_some_and(|request| request.session == SessionId::NONE) {
                 return;
             }
-            let has_password =
-                request.is_some_and(|it| it.password.as_ref() == Some(&response.password));
+            let has_password = request
+                .is_some_and(|request| request.password.as_ref() == Some(&response.password));
             let is_denied = connection.grant.is_none();
             findings.require(
                 Invariant::SessionPassword,

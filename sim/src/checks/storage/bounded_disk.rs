@@ -42,7 +42,7 @@ impl Check for BoundedDisk {
         findings.forbid_unless(
             Invariant::BoundedDisk,
             exemptions,
-            found.map(|it| seen.cite(format!("keeps {it}"))),
+            found.map(|excess| seen.cite(format!("keeps {excess}"))),
         );
     }
 }
@@ -57,8 +57,8 @@ mod tests {
 
     /// Server 1 retains two snapshots, at zxids 5 and 6.
     fn purged() -> Script {
-        let mut script = Script::checking_in(Invariant::BoundedDisk, |it| {
-            it.settings.sizes.snapshots_kept = 2
+        let mut script = Script::checking_in(Invariant::BoundedDisk, |scenario| {
+            scenario.settings.sizes.snapshots_kept = 2
         });
         script.emit(1, &files(&["snap.1.5", "snap.1.6"]));
         script
@@ -87,7 +87,7 @@ mod tests {
             (files(&["snap.1.4", "snap.1.3", "snap.1.2"]), "5 snapshots"),
             (files(&["snap.0.4"]), "superseded"),
             (
-                [5, 4, 3].map(|it| write_log(Zxid(it), b"")).into(),
+                [5, 4, 3].map(|zxid| write_log(Zxid(zxid), b"")).into(),
                 "2 log segments",
             ),
             ([5, 6].map(segment_after).into(), "its log starts after"),

@@ -70,7 +70,7 @@ impl DurableAck {
         let kept = self
             .acked
             .get_mut(&by.server)
-            .map(|it| std::mem::replace(it, (last, by)));
+            .map(|acked| std::mem::replace(acked, (last, by)));
         let Some((acked, when)) = kept.or(replaced) else {
             return;
         };

@@ -33,9 +33,9 @@ impl Check for FilesComplete {
         let has_lost_log = model.server(seen.server()).disk.has_lost_log;
         let exemptions =
             Exemption::LostLog.when(has_lost_log && missing == Some(MissingFile::ReplaceableLog));
-        let found = missing.map(|it| {
+        let found = missing.map(|missing| {
             vec![
-                seen.cite(format!("cannot start: {it}")),
+                seen.cite(format!("cannot start: {missing}")),
                 files.join(", ").into(),
             ]
         });

@@ -33,7 +33,10 @@ impl Check for GaplessSegment {
                 // The zxid is not enough, because the operator may have moved the directory to another
                 // ensemble, which the model learns only after recovery.
                 let hash = crc32fast::hash(&write.data[payload]);
-                if delivered.get(zxid).is_some_and(|(it, _)| *it == hash) {
+                if delivered
+                    .get(zxid)
+                    .is_some_and(|(delivered_hash, _)| *delivered_hash == hash)
+                {
                     let omitted = delivered.last_of(Zxid(previous.0 + 1)..=Zxid(zxid.0 - 1));
                     let found = omitted.map(|omitted| {
                         seen.cite(format!(

@@ -105,7 +105,7 @@ impl LastCopyIsKept {
             )
         });
         if has_copies {
-            findings.forbid(Invariant::LastCopyIsKept, what.map(|it| by.cite(it)));
+            findings.forbid(Invariant::LastCopyIsKept, what.map(|what| by.cite(what)));
         }
     }
 
@@ -133,7 +133,7 @@ fn found_in(log: &CommittedLog, bytes: &[u8]) -> BTreeSet<Zxid> {
     if let Some(last) = snapshot_zxid(bytes) {
         return log
             .iter()
-            .map(|it| it.zxid)
+            .map(|entry| entry.zxid)
             .filter(|zxid| *zxid <= last)
             .collect();
     }

@@ -77,8 +77,10 @@ impl Snapshots {
         }
         let store = step.server.store_state();
         // A written snapshot still waits until the log is durable up to its zxid.
-        let waits_for_log =
-            store.is_snapshot_busy && store.delivered.is_none_or(|it| it > store.durable);
+        let waits_for_log = store.is_snapshot_busy
+            && store
+                .delivered
+                .is_none_or(|delivered| delivered > store.durable);
         let lacks_space = process.io.is_limited() && !store.has_snapshot_space;
         let exemptions = Exemption::SnapshotDelayed
             .when(process.io.is_writing_snapshot() || waits_for_log || lacks_space);
@@ -119,7 +121,7 @@ mod tests {
     fn at_the_limit() -> Script {
         let mut script = Script::checking(Invariant::BoundedLog);
         script.restart(1, |config, _| config.snapshot_txns = 1);
-        script.events(1, (1..=10).map(|it| delivered(z(1, it), 7)));
+        script.events(1, (1..=10).map(|counter| delivered(z(1, counter), 7)));
         script
     }
 
@@ -128,7 +130,7 @@ mod tests {
         let mut script = at_the_limit();
         script.emit(1, &[begin_snapshot()]);
         script.step(1, completion(), &[]);
-        script.events(1, (11..=20).map(|it| delivered(z(1, it), 7)));
+        script.events(1, (11..=20).map(|counter| delivered(z(1, counter), 7)));
         script.assert_holds(Invariant::BoundedLog);
         script.event(1, delivered(z(1, 21), 7));
         script.assert_violates(Invariant::BoundedLog);

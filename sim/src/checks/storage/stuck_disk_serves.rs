@@ -34,7 +34,7 @@ impl Check for StuckDiskServes {
                 is_last_status: true,
                 ..
             } if step.server.role() == Role::Looking => {
-                self.announced = message.status().map(|it| it.state)
+                self.announced = message.status().map(|status| status.state)
             }
             Fact::StepEnded(step) => {
                 if let Some(state) = self.announced.take()
@@ -87,8 +87,9 @@ mod tests {
 
     /// Lets a leader's write hang for `ms`, after which the server has `role`.
     fn stall(voters: u16, ms: u64, role: Role) -> Script {
-        let mut script =
-            Script::checking_in(Invariant::StuckDiskServes, |it| it.cluster.voters = voters);
+        let mut script = Script::checking_in(Invariant::StuckDiskServes, |scenario| {
+            scenario.cluster.voters = voters
+        });
         script.restart(1, |config, _| config.service.timeouts.max_ms = 40_000);
         script.elect(1, 1, &[]);
         script.emit(1, &[write_log(z(1, 1), b"")]);

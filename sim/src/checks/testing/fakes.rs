@@ -97,7 +97,7 @@ impl Internals for FakeServer {
         Inventory(
             self.entries
                 .iter()
-                .filter(|(it, _)| *it == tables)
+                .filter(|(group, _)| *group == tables)
                 .map(|(_, owner)| ("table", *owner))
                 .collect(),
         )
@@ -176,7 +176,7 @@ impl DiskView for FakeDisk {
     fn files(&self) -> Vec<(String, u64)> {
         lock(&self.0)
             .iter()
-            .map(|(name, it)| (name.clone(), it.visible.len() as u64))
+            .map(|(name, content)| (name.clone(), content.visible.len() as u64))
             .collect()
     }
 
@@ -192,8 +192,9 @@ impl DiskView for FakeDisk {
 
     fn is_durable(&self, file: &str, range: Range<u64>) -> bool {
         let range = range.start as usize..range.end as usize;
-        lock(&self.0).get(file).is_some_and(|it| {
-            it.durable.len() >= range.end && it.durable.get(range.clone()) == it.visible.get(range)
+        lock(&self.0).get(file).is_some_and(|content| {
+            content.durable.len() >= range.end
+                && content.durable.get(range.clone()) == content.visible.get(range)
         })
     }
 }

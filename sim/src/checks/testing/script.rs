@@ -70,7 +70,7 @@ impl Script {
     /// Like [`Script::checking`], in a scenario that `change` has adjusted.
     pub fn checking_in(invariant: Invariant, change: impl FnOnce(&mut Scenario)) -> Script {
         let mut checks = Registration::all();
-        checks.retain(|it| it.invariants.contains(&invariant));
+        checks.retain(|check| check.invariants.contains(&invariant));
         Script::new(checks, change)
     }
 
@@ -228,7 +228,11 @@ impl Script {
         config.zab.level_max = model.deployment().releases.level_max(server);
         let mut host = host_config(model.scenario(), server, file, server_ip(server));
         change(&mut config, &mut host);
-        let disk = self.nodes.remove(&id).map(|it| it.disk).unwrap_or_default();
+        let disk = self
+            .nodes
+            .remove(&id)
+            .map(|node| node.disk)
+            .unwrap_or_default();
         let pool = MemoryPool::new(config.zab.limits.budget_bytes);
         let setup = Arc::new(ProcessSetup {
             config,
@@ -485,7 +489,7 @@ impl Script {
     pub fn assert_violates(&self, invariant: Invariant) {
         let found = self.violation();
         assert_eq!(
-            found.map(|it| it.invariant),
+            found.map(|violation| violation.invariant),
             Some(invariant),
             "{found:?}, {:?}",
             self.counts(invariant)
@@ -496,7 +500,10 @@ impl Script {
     /// one invariant fails.
     #[track_caller]
     pub fn assert_cites(&self, text: &str) {
-        let evidence = format!("{:?}", self.violation().map(|it| &it.grounds.records));
+        let evidence = format!(
+            "{:?}",
+            self.violation().map(|violation| &violation.grounds.records)
+        );
         assert!(evidence.contains(text), "{text:?} is not in {evidence}");
     }
 
@@ -507,7 +514,7 @@ impl Script {
         let initial = self
             .initial
             .get(invariant.name())
-            .map_or(0, |it| it.evaluated);
+            .map_or(0, |counts| counts.evaluated);
         let counts = self.counts(invariant);
         assert!(
             counts.evaluated > initial,

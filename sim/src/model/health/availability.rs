@@ -57,7 +57,9 @@ impl Availability {
     }
 
     pub fn is_prompt(&self, server: ServerId) -> bool {
-        self.servers.get(&server).is_some_and(|it| it.is_prompt)
+        self.servers
+            .get(&server)
+            .is_some_and(|history| history.is_prompt)
     }
 
     /// The time within which a prompt server reports its clients' activity to the leader.
@@ -72,8 +74,8 @@ impl Availability {
         let notice_ns = TIMEOUT_TICKS_MAX * self.bounds.tick_ms * NS_PER_MS + self.bounds.settle_ns;
         let is_intact = |since: u64| since <= connected || since + notice_ns <= self.tick_ns;
         history
-            .filter(|it| it.reachable_since.is_some_and(is_intact))
-            .and_then(|it| it.available_since)
+            .filter(|history| history.reachable_since.is_some_and(is_intact))
+            .and_then(|history| history.available_since)
     }
 
     /// Why a server need not serve a connection. `is_recent` judges when it became available.

@@ -57,10 +57,10 @@ impl HealthyQuorum {
                 && !exemptions.grant_if(server.process.is_importing, Exemption::Importing)
                 && self.sets.iter().any(|set| set.intact.contains(&server.id))
         });
-        let members = self.connected_voters(working.map(|it| it.id).collect(), machines);
+        let members = self.connected_voters(working.map(|server| server.id).collect(), machines);
         let since_before = take(&mut self.members);
         for member in members {
-            let is_quiet = machines.before.get(&member.0).map(|it| it.breaks)
+            let is_quiet = machines.before.get(&member.0).map(|machine| machine.breaks)
                 == Some(machines.now[&member.0].breaks);
             let since_ns = match since_before.get(&member) {
                 Some(&since_ns) if is_quiet => since_ns,

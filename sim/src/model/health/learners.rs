@@ -56,15 +56,16 @@ impl HealthyLearners {
         let may_settle = bounds.meets_conditions && !voters.ensembles.is_rolled_back;
         for server in servers
             .iter()
-            .filter(|it| !voters.ensembles.is_in_other_ensemble(it.id))
+            .filter(|server| !voters.ensembles.is_in_other_ensemble(server.id))
         {
             let Some(interval) = interval_of(server, machines, servers) else {
                 continue;
             };
             let awaits_operator = tick.is_operator_busy && may_be_kept_out(server, servers, voters);
             let may_wait = awaits_operator || !voters.deployment.desired.contains(server.id);
-            let lasts =
-                |it: &HealthyLearner| it.interval == interval && (interval.serves || !may_wait);
+            let lasts = |learner: &HealthyLearner| {
+                learner.interval == interval && (interval.serves || !may_wait)
+            };
             let mut learner = before
                 .remove(&server.id)
                 .filter(lasts)
@@ -94,7 +95,7 @@ fn may_be_kept_out(server: &ServerModel, servers: &Servers, voters: Voters<'_>) 
     let is_low = |id: ServerId| servers[id].process.io.is_limited();
     !voters.is_member(server.id)
         || voters.deployment.moving.is_some()
-        || voters.deployment.files.values().any(|it| it.is_hidden)
+        || voters.deployment.files.values().any(|file| file.is_hidden)
         || is_low(server.id)
         || servers.leader().is_some_and(is_low)
 }

@@ -112,15 +112,17 @@ impl SlowPeriod {
     }
 
     fn add(&mut self, cause: &Cause, earlier: &[Cause], bounds: &TimeBounds) {
-        let is_repeated = |it: &Cause| {
-            it.kind == cause.kind
-                && it.duration_ns() >= cause.duration_ns()
-                && cause.start_ns < it.healed_ns + bounds.memory_ns
+        let is_repeated = |previous: &Cause| {
+            previous.kind == cause.kind
+                && previous.duration_ns() >= cause.duration_ns()
+                && cause.start_ns < previous.healed_ns + bounds.memory_ns
         };
         if !earlier.iter().any(is_repeated) {
             self.changed_ns = cause.start_ns;
         }
-        let active = earlier.iter().filter(|it| it.end_ns > cause.start_ns);
+        let active = earlier
+            .iter()
+            .filter(|previous| previous.end_ns > cause.start_ns);
         self.unblocked_ns = bounds.delays.round_trip_ms_max() * NS_PER_MS
             + 2 * link_jitter_ns(active.chain([cause]));
         if self.blocked_ns.end + self.unblocked_ns < cause.start_ns {

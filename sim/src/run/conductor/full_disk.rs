@@ -36,10 +36,10 @@ impl Conductor {
             return None;
         }
         // A server deletes obsolete files only after its recovery, which itself needs space.
-        let all_serve = |it: &Conductor| {
+        let all_serve = |conductor: &Conductor| {
             survivors
                 .iter()
-                .all(|id| it.stream.model().server(*id).serves())
+                .all(|id| conductor.stream.model().server(*id).serves())
         };
         let election_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
         let deadline_ns = self.world.now_ns() + election_ns;
@@ -71,8 +71,9 @@ impl Conductor {
     /// Waits until the server has the tree of the `others`, for as long as it has the space.
     pub(super) async fn converge_full_disk(&mut self, full: FullDisk, others: &[ServerId]) {
         let all = [others, &[full.server]].concat();
-        let is_done = |it: &Conductor| {
-            it.trees_are_equal(&all) || it.bytes_to_catch_up(full.server) > full.capacity_bytes
+        let is_done = |conductor: &Conductor| {
+            conductor.trees_are_equal(&all)
+                || conductor.bytes_to_catch_up(full.server) > full.capacity_bytes
         };
         if !self.run_until_done(self.converge_deadline(), is_done).await {
             self.time_out(format!(

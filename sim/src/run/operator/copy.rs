@@ -110,7 +110,7 @@ impl RestoredCopy {
             let chosen = model
                 .servers()
                 .iter()
-                .find_map(|it| it.process.reported.chosen);
+                .find_map(|server| server.process.reported.chosen);
             stream.report(Fact::AddressReused { chosen });
         }
         for (server, original) in (1..).map(ServerId).zip(&self.original_hosts) {

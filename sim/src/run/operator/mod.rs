@@ -368,7 +368,7 @@ impl Operator {
             Step::Wipe(server) => nemesis.wipe(server.0, *injector),
             Step::Replace(replacement) => {
                 nemesis.wipe(replacement.server.0, *injector);
-                self.deploy(|it| it.replacement = Some(*replacement));
+                self.deploy(|deployment| deployment.replacement = Some(*replacement));
                 self.builder
                     .stream
                     .report_of(replacement.server, Fact::WipedByRollout);
@@ -387,7 +387,7 @@ impl Operator {
                 {
                     return false;
                 }
-                self.deploy(|it| it.replacement = None);
+                self.deploy(|deployment| deployment.replacement = None);
                 self.log(self.host(*server), format_args!("`{probe}` passes"));
             }
             Step::WipeIfInOtherEnsemble(server) => {
@@ -413,7 +413,7 @@ impl Operator {
             Step::Install(server, level_max) => {
                 let what = format_args!("installs the release with feature level {level_max}");
                 self.log(self.host(*server), what);
-                self.deploy(|it| it.releases.install(*server, *level_max));
+                self.deploy(|deployment| deployment.releases.install(*server, *level_max));
             }
             Step::RaiseLevel(_) => {
                 if is_over {
@@ -424,15 +424,15 @@ impl Operator {
                     return false;
                 };
                 let logged = model.server(leader).process.reported.configuration.as_ref();
-                if logged.is_none_or(|it| it.level < FeatureLevel::LATEST) {
+                if logged.is_none_or(|configuration| configuration.level < FeatureLevel::LATEST) {
                     let raise = Input::RaiseLevel(FeatureLevel::LATEST);
                     self.builder
                         .commands
-                        .requests(leader, |it| it.input = Some(raise));
+                        .requests(leader, |requests| requests.input = Some(raise));
                     return false;
                 }
             }
-            Step::SetMoving(server) => self.deploy(|it| it.moving = *server),
+            Step::SetMoving(server) => self.deploy(|deployment| deployment.moving = *server),
             Step::ForbidBootstrap(server) => {
                 self.report(Fact::MayBootstrap(*server, ExemptionSet::NONE))
             }
@@ -472,7 +472,7 @@ impl Operator {
                 if !self.model().voters().has_desired_membership() {
                     return false;
                 }
-                self.deploy(|it| it.absent.clear());
+                self.deploy(|deployment| deployment.absent.clear());
                 nemesis.set_voters(self.model().deployment().desired.voter_ids());
             }
             Step::Failover => {
@@ -485,7 +485,9 @@ impl Operator {
             }
             Step::Inject(fault, for_ms) => self.inject(fault.clone(), *for_ms, controls),
             Step::CorruptLeader(untouched) => self.corrupt_leader(untouched, controls),
-            Step::SetRecovering(server) => self.deploy(|it| it.recovering = *server),
+            Step::SetRecovering(server) => {
+                self.deploy(|deployment| deployment.recovering = *server)
+            }
             Step::AwaitExit(server) => return !self.builder.world.is_up(self.host(*server)),
             Step::Verify(path) => self.start_verification(path.clone()),
             Step::StartCopy => {
@@ -525,7 +527,8 @@ impl Operator {
                 disk.set_soft_limit(limit.map(bytes));
             }
             Step::AwaitGrowth => {
-                let rejects = |it: &ServerModel| it.process.last_step.service.rejects_growth;
+                let rejects =
+                    |server: &ServerModel| server.process.last_step.service.rejects_growth;
                 return !self.model().servers().iter().any(rejects);
             }
             Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
@@ -543,7 +546,7 @@ impl Operator {
             self.host(server),
             format_args!("zoo.cfg lists [{}]", lines.join(", ")),
         );
-        self.deploy(|it| _ = it.files.insert(server, file));
+        self.deploy(|deployment| _ = deployment.files.insert(server, file));
     }
 
     fn rename(&mut self, server: ServerId) {
@@ -553,7 +556,7 @@ impl Operator {
         world.set_alias(&name, Some(self.host(server)));
         let old = self.model().deployment().hosts[&server].clone();
         world.set_alias(&old, None);
-        self.deploy(|it| _ = it.hosts.insert(server, name));
+        self.deploy(|deployment| _ = deployment.hosts.insert(server, name));
     }
 
     fn inject(&self, fault: Fault, for_ms: u64, controls: &mut Controls<'_>) {

@@ -29,7 +29,9 @@ impl Transfer {
         nemesis: &Nemesis,
     ) -> Option<Transfer> {
         let (from, epoch) = model.servers().leadership()?;
-        commands.requests(from, |it| it.input = Some(Input::TransferLeadership(to)));
+        commands.requests(from, |requests| {
+            requests.input = Some(Input::TransferLeadership(to))
+        });
         let is_stable = model.health().stability.is_stable;
         Some(Transfer {
             from,
@@ -52,7 +54,8 @@ impl Transfer {
         };
         let is_fit = self.to != self.from
             && matches!(model.server(self.to).role(), Some(Role::Following { .. }));
-        let is_pending = is_fit || commands.requests(self.from, |it| it.input.is_some());
+        let is_pending =
+            is_fit || commands.requests(self.from, |requests| requests.input.is_some());
         let is_abandoned = model.probes().of(Probe::TransferAbandoned) > self.abandoned;
         epoch == self.epoch && is_pending && !is_abandoned
     }
