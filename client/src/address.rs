@@ -13,6 +13,7 @@ pub type Dial<R> =
 /// An entry of [`ClientConfig::servers`](crate::ClientConfig::servers). An application implements
 /// this trait to resolve a host name on every connection attempt.
 pub trait Address<R: Runtime>: Debug + Send + 'static {
+    /// Starts one connection attempt. It needs no timeout of its own.
     fn dial(&self, rt: &R) -> Dial<R>;
 }
 

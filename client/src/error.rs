@@ -32,8 +32,10 @@ pub enum ClientError {
     /// The session already has the maximum number of credentials.
     #[error("credential not sent: the session has too many credentials")]
     TooManyCredentials,
+    /// The ensemble has ended the session, which deletes its ephemeral nodes. Open a new session.
     #[error("the session has expired")]
     SessionExpired,
+    /// A server has rejected one of the session's credentials, so the client has stopped.
     #[error("authentication failed")]
     AuthFailed,
     /// The client has closed the session.

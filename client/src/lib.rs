@@ -14,6 +14,39 @@
 //!
 //! A request is never sent twice, no decision depends on the wall clock, and sockets and the
 //! executor are accessed only through `gamekeeper_runtime`.
+//!
+//! # Example
+//!
+//! A versioned write does not overwrite a concurrent update. After a lost connection its outcome is
+//! unknown, so the caller must decide whether a retry is safe.
+//!
+//! ```no_run
+//! use gamekeeper_client::{Client, ClientConfig, ClientError};
+//! use gamekeeper_protocol::{Acl, CreateMode, ErrorCode};
+//! use gamekeeper_tokio::TokioRuntime;
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let config = ClientConfig::new(vec!["127.0.0.1:2181".parse()?], 30_000);
+//!     let (client, _events) = Client::open(&TokioRuntime::new(), config, ());
+//!
+//!     match client.create("/config", "old", CreateMode::default(), Acl::open()).await {
+//!         Ok(_) | Err(ClientError::Server(ErrorCode::NodeExists)) => {}
+//!         Err(error) => return Err(error.into()),
+//!     }
+//!     let (_data, stat) = client.get("/config", false).await?;
+//!     match client.set("/config", "new", stat.version).await {
+//!         Ok(stat) => println!("wrote version {}", stat.version),
+//!         Err(ClientError::Server(ErrorCode::BadVersion)) => println!("another client was first"),
+//!         Err(ClientError::ConnectionLoss) => println!("the write may have taken effect"),
+//!         Err(error) => return Err(error.into()),
+//!     }
+//!     client.close().await?;
+//!     Ok(())
+//! }
+//! ```
+
+#![warn(missing_docs)]
 
 mod address;
 mod driver;

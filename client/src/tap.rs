@@ -11,6 +11,7 @@ use std::io;
 /// before the first byte is sent. It sees a reply after the last byte has arrived, but before the
 /// reply is returned to the caller.
 pub trait Tap: Send + 'static {
+    /// Called once for each output. It must not block, because the session waits for it.
     fn on_output(&mut self, output: &Output);
 
     /// Called when a server could not be reached, or its connection has failed.

@@ -1,6 +1,46 @@
 //! Tests your own client code against a simulated ensemble with faults.
 //!
 //! A test calls [`check`], and needs no other crate. `examples/lock_service.rs` is a template.
+//!
+//! # Example
+//!
+//! Two clients check that they can read their own writes, while the leader is partitioned.
+//!
+//! ```
+//! use gamekeeper_sim::testing::{Acl, CreateMode, Task, check};
+//!
+//! // The seed determines every setting that the scenario omits.
+//! const SCENARIO: &str = r#"
+//!     profile = []
+//!     cluster = { voters = 3, observers = 0 }
+//!     timing = { tick_ms = 200, session_timeout_ms = 1000 }
+//!     phases = { faults_ms = 10000 }
+//!     workloads = [{ clients = 2 }]
+//!     plan = [{ at_ms = 5000, for_ms = 3000, fault = { kind = "isolate", target = "leader" } }]
+//! "#;
+//!
+//! async fn read_own_writes(mut task: Task) {
+//!     let mode = CreateMode { ephemeral: false, sequential: true };
+//!     while !task.stop.is_set() {
+//!         let (client, _events) = task.connect();
+//!         client.ready().await;
+//!         // Any request may fail during a fault, so assert only on responses.
+//!         if let Ok(path) = client.create("/job-", "", mode, Acl::open()).await
+//!             && let Ok(stat) = client.exists(&path, false).await
+//!         {
+//!             assert!(stat.is_some(), "{path} was acknowledged, but is missing");
+//!         }
+//!         // If closing fails, the session expires.
+//!         let _closed = client.close().await;
+//!         task.sleep_ms(500).await;
+//!     }
+//! }
+//!
+//! // Call this from a test, with more seeds.
+//! check(SCENARIO, 0..1, || read_own_writes);
+//! ```
+
+#![warn(missing_docs)]
 
 use crate::scenario::{Scenario, ScenarioFile};
 use crate::system::Gamekeeper;

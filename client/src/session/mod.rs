@@ -54,6 +54,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use watches::ActiveWatches;
 
+/// The client's side of one session, across all its connections. It does no I/O and reads no clock:
+/// the caller passes each [`Input`], and executes the resulting [`Output`]s in order.
 #[derive(Debug)]
 pub struct ClientSession {
     config: ClientConfig<()>,

@@ -50,6 +50,7 @@ impl<A> ClientConfig<A> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct RequestId(pub u64);
 
+/// A command of the application, or an event of the connection or the timer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// Start connecting. Must be passed only once.
@@ -58,13 +59,16 @@ pub enum Input {
     Submit {
         /// Returned with the result.
         id: RequestId,
+        /// Sent at most once, even if the connection fails.
         request: Request,
     },
     /// Add a credential to this and every later connection.
     AddAuth {
         /// Returned with the first [`Output::AuthReply`] for this credential.
         id: RequestId,
+        /// The authentication provider, such as `digest`.
         scheme: String,
+        /// The credential in the scheme's format, such as `user:password`.
         secret: Bytes,
     },
     /// The connection that [`Output::Connect`] requested is open.
@@ -96,31 +100,44 @@ pub enum Output {
     },
     /// Send bytes; they include the frame's length.
     Send {
+        /// The bytes to write to the connection, unchanged.
         frame: Bytes,
+        /// The frame's content, so that a tap need not decode it.
         what: Sent,
     },
     /// Close the connection, or abort the connection attempt. Also emitted when the connection has
     /// already failed.
     Drop {
+        /// The server's index in [`ClientConfig::servers`].
         server: usize,
+        /// The cause, for logs and histories.
         reason: Reason,
     },
     /// The server replied to a request.
     Reply {
+        /// The id that the caller chose for the request.
         id: RequestId,
+        /// The request's number on the wire, as in [`Sent::Request`].
         xid: Xid,
+        /// The zxid in the reply header.
         zxid: Zxid,
+        /// The original request, so that a tap need not remember it.
         request: Arc<Request>,
+        /// The decoded body, or the error code in the reply header.
         result: Result<Response, ErrorCode>,
     },
     /// A request was sent but will get no reply, so it is unknown whether it took effect.
     Lost {
+        /// The id that the caller chose for the request.
         id: RequestId,
+        /// The request's number on the wire, as in [`Sent::Request`].
         xid: Xid,
     },
     /// A request was never sent and will not be.
     Rejected {
+        /// The id that the caller chose for the request.
         id: RequestId,
+        /// Why the request could not be sent.
         error: ClientError,
     },
     /// The server replied to an auth packet.
@@ -132,38 +149,52 @@ pub enum Output {
     },
     /// The server replied to the oldest pending setWatches frame.
     SetWatchesReply {
+        /// The zxid in the reply header.
         zxid: Zxid,
     },
     /// The server replied to the oldest pending ping.
     PingReply {
+        /// The zxid in the reply header.
         zxid: Zxid,
     },
+    /// A watch has fired.
     Event(ReceivedEvent),
+    /// The session has entered this state.
     State(State),
 }
 
 /// What a sent frame contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Sent {
+    /// The first frame of a connection, which creates or resumes the session.
     Connect {
         /// `NONE` for a new session.
         session: SessionId,
         /// The server accepts the session only if it has applied this zxid.
         last_zxid_seen: Zxid,
     },
+    /// A request of the application. It ends with [`Output::Reply`] or [`Output::Lost`].
     Request {
+        /// The number that the server repeats in its reply.
         xid: Xid,
+        /// The request before it was encoded.
         request: Arc<Request>,
     },
+    /// Restores the session's watches on a new connection.
     SetWatches {
         /// The greatest zxid the client has seen.
         relative: Zxid,
+        /// The watches in this frame. Many watches are split over several frames.
         lists: WatchLists,
     },
+    /// A credential, which is sent again on every connection.
     Auth {
+        /// The authentication provider, such as `digest`.
         scheme: String,
+        /// The credential in plain text. A tap should not log it.
         secret: Bytes,
     },
+    /// A heartbeat, which keeps an idle session alive.
     Ping,
 }
 
@@ -183,8 +214,11 @@ pub enum Reason {
     Malformed,
     /// A reply that did not belong to the oldest request.
     OutOfOrder,
+    /// The server reported that the session no longer exists.
     Expired,
+    /// The server rejected a credential.
     AuthFailed,
+    /// The caller closed or abandoned the session.
     Closed,
 }
 
@@ -193,6 +227,7 @@ pub enum Reason {
 pub struct ReceivedEvent {
     /// The zxid of the triggering transaction, or -1 if the server does not send it.
     pub zxid: i64,
+    /// The kind of change and the node's path. It does not include the new data.
     pub event: WatcherEvent,
 }
 
@@ -201,10 +236,13 @@ pub struct ReceivedEvent {
 pub enum State {
     /// Connecting for the first time.
     Connecting,
+    /// A server has accepted the session on the current connection.
     Connected {
         /// The server's index.
         server: usize,
+        /// The id that the ensemble assigned, which is the owner of the session's ephemeral nodes.
         session: SessionId,
+        /// The negotiated session timeout, which may differ from the requested one.
         timeout_ms: u64,
         /// False for a new session.
         reattached: bool,

@@ -20,9 +20,11 @@ pub struct WatchLists {
     pub data: Vec<Arc<str>>,
     /// Set by exists on a node that did not exist.
     pub exist: Vec<Arc<str>>,
+    /// Set by getChildren.
     pub child: Vec<Arc<str>>,
     /// Set by addWatch.
     pub persistent: Vec<Arc<str>>,
+    /// Set by addWatch in recursive mode, which also covers all descendants.
     pub recursive: Vec<Arc<str>>,
 }
 
@@ -36,6 +38,7 @@ impl WatchLists {
             + self.recursive.len()
     }
 
+    /// True if no list has a path, so that there is nothing to restore.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

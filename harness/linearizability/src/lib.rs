@@ -29,6 +29,37 @@
 //! References: Herlihy and Wing, *Linearizability* (1990), whose locality theorem justifies
 //! checking each [`Model::key`] separately; Gibbons and Korach, *Testing shared memories* (1997),
 //! for the sorting of registers; Lowe, *Testing for linearizability* (2017), for the search.
+//!
+//! # Example
+//!
+//! A write that timed out may take effect late, but cannot be undone once a client has read it.
+//!
+//! ```
+//! use gamekeeper_linearizability::models::{NIL, Register, RegisterOp, RegisterOutcome, Symbol};
+//! use gamekeeper_linearizability::{Operation, Verdict, check};
+//!
+//! let value = Symbol(1);
+//! let op = RegisterOp::Write(value);
+//! let timed_out = Operation { client: 1, call: 0, ret: None, op, outcome: None };
+//! let read = |call, ret, seen| Operation {
+//!     client: 2,
+//!     call,
+//!     ret: Some(ret),
+//!     op: RegisterOp::Read,
+//!     outcome: Some(RegisterOutcome::Value(seen)),
+//! };
+//!
+//! let mut history = vec![timed_out, read(10, 20, NIL), read(30, 40, value)];
+//! assert!(matches!(check(&Register::default(), &history), Verdict::Valid(_)));
+//!
+//! history.push(read(50, 60, NIL));
+//! let Verdict::Invalid(violation) = check(&Register::default(), &history) else {
+//!     panic!("the last read is stale");
+//! };
+//! println!("operation {}: {}", violation.operation, violation.reason);
+//! ```
+
+#![warn(missing_docs)]
 
 mod certify;
 mod chain;
@@ -110,7 +141,10 @@ pub trait Model {
     /// A request. Equal requests must have equal effects, because the search treats them as
     /// interchangeable when they are concurrent and have equal or unknown outcomes.
     type Op: Clone + Eq + Hash + Debug;
+    /// The response that a client observes.
     type Outcome: Clone + Eq + Hash + Debug;
+    /// The content of one object. The search merges equal states, so omit whatever cannot affect an
+    /// outcome.
     type State: Clone + Eq + Hash + Debug;
     /// Identifies one of several independent objects.
     type Key: Clone + Ord + Debug;
@@ -233,6 +267,7 @@ pub struct Operation<Op, Outcome> {
     pub call: i64,
     /// The completion time on the same clock, or `None` if the operation never returned.
     pub ret: Option<i64>,
+    /// The request with its arguments, as [`Model::step`] receives it.
     pub op: Op,
     /// The outcome, or `None` if it is unknown.
     pub outcome: Option<Outcome>,

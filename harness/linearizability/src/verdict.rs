@@ -10,7 +10,12 @@ pub enum Verdict {
     /// The check was inconclusive, for this reason.
     Unknown(Inconclusive),
     /// The operation at `index` returns before it is called.
-    Malformed { index: usize, reason: String },
+    Malformed {
+        /// The position in the history, starting at 0.
+        index: usize,
+        /// A message for the user.
+        reason: String,
+    },
 }
 
 /// Why a check found a history neither valid nor invalid.
@@ -19,13 +24,22 @@ pub enum Verdict {
 pub enum Inconclusive {
     /// The search used up what was left of [`Budget::configurations`](crate::Budget).
     #[error("the search exceeded {limit} configurations")]
-    Configurations { limit: u64 },
+    Configurations {
+        /// The number of configurations that the search was allowed to visit.
+        limit: u64,
+    },
     /// The search reached [`Budget::bytes`](crate::Budget).
     #[error("the search exceeded {} MiB", bytes >> 20)]
-    Memory { bytes: usize },
+    Memory {
+        /// The limit, not the amount that the search would need.
+        bytes: usize,
+    },
     /// Too many operations on one object were in flight at the same time.
     #[error("the search cannot handle {operations} concurrent operations")]
-    Concurrency { operations: usize },
+    Concurrency {
+        /// How many were in flight.
+        operations: usize,
+    },
     /// The verdict depends on the initial state, which was not specified. The text names the states.
     #[error("{0}")]
     InitialState(String),

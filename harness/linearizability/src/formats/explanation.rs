@@ -14,6 +14,7 @@ const TIMELINE_MAX: usize = 40;
 pub struct Explanation {
     /// The name of the model, such as `queue`.
     pub model: &'static str,
+    /// The contradiction, in words.
     pub reason: String,
     /// The operation that no order explains, and then the operations that contradict it.
     pub evidence: Vec<Evidence>,
@@ -26,6 +27,7 @@ pub struct Explanation {
 /// An operation that takes part in a violation.
 #[derive(Debug, Clone)]
 pub struct Evidence {
+    /// The operation, and where to find it in the file.
     pub entry: Entry,
     /// The operation's role in the violation; empty for the operation that no order explains.
     pub role: String,
@@ -36,7 +38,9 @@ pub struct Evidence {
 pub struct Entry {
     /// The line of the invocation, starting at 1.
     pub line: u32,
+    /// The client that invoked the operation.
     pub process: u32,
+    /// The invocation time.
     pub call: i64,
     /// `None` if the operation is indeterminate.
     pub ret: Option<i64>,
@@ -51,6 +55,7 @@ pub struct Reduced {
     pub summary: String,
     /// True if nothing more can be removed.
     pub minimal: bool,
+    /// The operations that remain.
     pub timeline: Vec<Entry>,
     /// The history as [`File::part`](super::File::part) writes it.
     pub file: Vec<u8>,

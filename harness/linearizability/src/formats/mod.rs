@@ -50,8 +50,11 @@ use crate::{Model, OperationOf};
 /// A history with the model that it is checked against.
 #[derive(Debug, Clone)]
 pub struct ModelHistory<M: Model> {
+    /// The model's name in reports, such as `register`.
     pub name: &'static str,
+    /// The specification, with the names of the file's values.
     pub model: M,
+    /// The operations, in the form that [`check`](crate::check) takes.
     pub history: Vec<OperationOf<M>>,
     /// The line number of each operation in the file, starting at 1.
     pub lines: Vec<u32>,

@@ -25,9 +25,13 @@ use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum Format {
+    /// Tab-separated fields, with one operation per line.
     Tsv,
+    /// Jepsen's events as EDN maps, as in `history.edn`.
     Edn,
+    /// Jepsen's events as JSON objects.
     Json,
+    /// Knossos' text log, which holds only register operations.
     Log,
 }
 
@@ -48,15 +52,24 @@ pub enum Format {
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum ModelName {
+    /// Reads, writes and compare-and-set: [`Register`].
     Register,
+    /// Strings with get, put and append: [`Text`].
     #[strum(serialize = "kv")]
     KeyValue,
+    /// Additions, removals and membership tests: [`Set`].
     Set,
+    /// First in, first out: [`Queue`].
     Queue,
+    /// A lock that any client may release: [`Mutex`].
     Mutex,
+    /// A lock that has a holder, whose session may end: [`Lock`].
     Lock,
+    /// A number that clients add to and read: [`Counter`].
     Counter,
+    /// Elle's transactions over lists, which [`transactions`] checks for isolation.
     ListAppend,
+    /// A replicated log, which [`log`](crate::log) checks for anomalies.
     Log,
 }
 
@@ -134,6 +147,7 @@ pub struct Settings {
     pub any_start: bool,
     /// Accept a tab-separated file that has zxids, and ignore them.
     pub ignore_zxid: bool,
+    /// The limits beyond which the verdict is unknown.
     pub budget: Budget,
 }
 
@@ -151,18 +165,26 @@ pub enum Parsed {
 /// A parsed history, as operations of the model that it is checked against.
 #[derive(Debug, Clone)]
 pub enum Operations {
+    /// A history read as [`ModelName::Register`].
     Register(ModelHistory<Keyed<Register>>),
+    /// A history read as [`ModelName::KeyValue`].
     KeyValue(ModelHistory<Keyed<Text>>),
+    /// A history read as [`ModelName::Set`].
     Set(ModelHistory<Keyed<Set>>),
+    /// A history read as [`ModelName::Queue`].
     Queue(ModelHistory<Keyed<Queue>>),
+    /// A history read as [`ModelName::Mutex`].
     Mutex(ModelHistory<Keyed<Mutex>>),
+    /// A history read as [`ModelName::Lock`].
     Lock(ModelHistory<Keyed<Lock>>),
+    /// A history read as [`ModelName::Counter`].
     Counter(ModelHistory<Keyed<Counter>>),
 }
 
 /// A parsed file of operations on single objects.
 #[derive(Debug, Clone)]
 pub struct File {
+    /// The history, with the model that was specified or detected.
     pub operations: Operations,
     /// The calls that the operations were built from. Empty for tab-separated files.
     pub(super) calls: Vec<Call>,

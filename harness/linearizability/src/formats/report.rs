@@ -12,15 +12,18 @@ const STATES_LISTED_MAX: usize = 8;
 pub struct Report {
     /// The model that the history was checked against, such as `register` or `queue`.
     pub model: &'static str,
+    /// The length of the history, including indeterminate operations.
     pub operations: usize,
     /// The number of indeterminate operations.
     pub indeterminate: usize,
+    /// The result, which refers to operations by their index, not by their line.
     pub verdict: Verdict,
     /// For an invalid history: the conflicting operations, with their line numbers.
     pub records: Vec<(u32, String)>,
 }
 
 impl Report {
+    /// Describes the operations that `verdict` cites. It must be the verdict on `input`.
     pub fn new<M: Model>(input: &ModelHistory<M>, verdict: Verdict) -> Report {
         let record = |index: usize, part: &str| {
             let operation = &input.history[index];

@@ -13,13 +13,21 @@ const ENTRIES_SHOWN_MAX: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Kind {
+    /// A value was returned although its append had failed or not begun.
     Unexpected,
+    /// A committed value is in no replica's final read.
     Lost,
+    /// One position has two values.
     DivergentPosition,
+    /// A value is stored twice.
     Duplicated,
+    /// A later value has a lower position.
     Reordered,
+    /// A final read has a value whose removal was acknowledged.
     Resurrected,
+    /// A replica's final read lacks a value that another replica has.
     Divergent,
+    /// A subscriber has not received a committed value.
     Undelivered,
 }
 
@@ -42,6 +50,7 @@ impl Kind {
 /// All occurrences of one kind of anomaly.
 #[derive(Debug, Clone)]
 pub struct Anomaly {
+    /// The guarantee that was violated. [`Kind::definition`] puts it into words.
     pub kind: Kind,
     /// The affected values, as they were written in the file.
     pub values: Vec<String>,

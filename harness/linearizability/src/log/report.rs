@@ -10,6 +10,7 @@ use std::fmt;
 /// The result of checking a log.
 #[derive(Debug, Clone)]
 pub enum Verdict<'a> {
+    /// There is no anomaly, and the history is complete enough to show one.
     Valid,
     /// The first anomaly in the order of their kinds.
     Invalid(&'a Anomaly),

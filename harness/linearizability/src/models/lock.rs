@@ -18,6 +18,7 @@ pub struct Lock {
 /// A lock operation, with the holder that it refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LockOp {
+    /// An attempt to become the holder, which succeeds only if the lock is free.
     Acquire(Symbol),
     /// A release. The holder may already have lost the lock because its session ended.
     Release(Symbol),

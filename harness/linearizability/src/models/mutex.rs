@@ -9,9 +9,12 @@ use crate::{Class, Model};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Mutex;
 
+/// A request to a [`Mutex`]. It names no holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MutexOp {
+    /// Succeeds only if the lock is free.
     Acquire,
+    /// Succeeds only if the lock is held, by any client.
     Release,
 }
 

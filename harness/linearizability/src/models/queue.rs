@@ -14,14 +14,19 @@ pub struct Queue {
     pub symbols: Arc<Symbols>,
 }
 
+/// A request to a [`Queue`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QueueOp {
+    /// Adds an element at the back.
     Enqueue(Symbol),
+    /// Removes the oldest element, if there is one.
     Dequeue,
 }
 
+/// The response to a [`QueueOp`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QueueOutcome {
+    /// An enqueue was acknowledged.
     Done,
     /// The dequeued element.
     Element(Symbol),

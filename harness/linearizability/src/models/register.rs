@@ -13,17 +13,23 @@ pub struct Register {
     pub symbols: Arc<Symbols>,
 }
 
+/// A request to a [`Register`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RegisterOp {
+    /// Returns the value, which is [`NIL`] before the first write.
     Read,
+    /// Replaces the value unconditionally.
     Write(Symbol),
     /// Expected and new value.
     Cas(Symbol, Symbol),
 }
 
+/// The response to a [`RegisterOp`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RegisterOutcome {
+    /// What a read returned.
     Value(Symbol),
+    /// A write was acknowledged.
     Done,
     /// Whether a compare-and-set found the expected value.
     Swapped(bool),

@@ -14,21 +14,27 @@ pub struct Set {
     pub symbols: Arc<Symbols>,
 }
 
+/// A request to a [`Set`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SetOp {
+    /// Inserts an element, unless it is present.
     Add(Symbol),
+    /// Deletes an element, if it is present.
     Remove(Symbol),
+    /// Tests for one element. Its outcome is [`SetOutcome::Returned`].
     Contains(Symbol),
     /// All elements.
     Read,
 }
 
+/// The response to a [`SetOp`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SetOutcome {
     /// An add or remove completed, regardless of the previous state.
     Done,
     /// Whether an add or remove changed the set, or whether the set contains the element.
     Returned(bool),
+    /// What a read returned, which must be the whole set.
     Elements(BTreeSet<Symbol>),
     /// A read that returned this element twice, which no set allows.
     Repeated(Symbol),

@@ -9,16 +9,23 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Text;
 
+/// A request to a [`Text`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TextOp {
+    /// Returns the whole string, which is empty at the start.
     Get,
+    /// Replaces the whole string.
     Put(Arc<str>),
+    /// Adds a suffix, without a separator.
     Append(Arc<str>),
 }
 
+/// The response to a [`TextOp`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum TextOutcome {
+    /// What a get returned.
     Text(Arc<str>),
+    /// A put or an append was acknowledged.
     Done,
 }
 

@@ -6,6 +6,7 @@ use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
 /// One example of a kind of anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Anomaly {
+    /// The classification, without the suffix that [`Anomaly::name`] may add.
     pub kind: Kind,
     /// The indices of the transactions involved. Explanations call transaction 7 `T7`.
     pub transactions: Vec<usize>,
@@ -29,30 +30,43 @@ impl Anomaly {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr, EnumIter)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Kind {
+    /// A read of an element that was never appended.
     #[strum(serialize = "garbage-read")]
     Garbage,
+    /// An append that took effect twice.
     #[strum(serialize = "duplicate-elements")]
     Duplicate,
+    /// A list whose elements have no single order.
     IncompatibleOrder,
+    /// A cycle of writes.
     #[strum(serialize = "G0")]
     G0,
+    /// A read from an aborted transaction.
     #[strum(serialize = "G1a")]
     G1a,
+    /// A read of another transaction's intermediate state.
     #[strum(serialize = "G1b")]
     G1b,
+    /// A cycle of information flow.
     #[strum(serialize = "G1c")]
     G1c,
+    /// A read that contradicts its own transaction.
     Internal,
+    /// Two updates of the same version.
     LostUpdate,
+    /// A cycle with one anti-dependency.
     #[strum(serialize = "G-single")]
     GSingle,
+    /// A cycle with several anti-dependencies, no two of them adjacent.
     #[strum(serialize = "G-nonadjacent")]
     GNonadjacent,
+    /// A cycle with adjacent anti-dependencies.
     #[strum(serialize = "G2-item")]
     G2Item,
 }
 
 impl Kind {
+    /// Returns a definition of one line, for readers who do not know Elle's names.
     pub fn definition(self) -> &'static str {
         match self {
             Kind::Garbage => "a read of an element that was never appended",
@@ -87,13 +101,18 @@ impl Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Dependency {
+    /// The second transaction appended to a version that the first wrote.
     #[strum(serialize = "ww")]
     WriteWrite,
+    /// The second transaction read a version that the first wrote.
     #[strum(serialize = "wr")]
     WriteRead,
+    /// An anti-dependency: the first transaction read a version that lacks the second's append.
     #[strum(serialize = "rw")]
     ReadWrite,
+    /// One client ran both transactions, in this order.
     Process,
+    /// The first transaction completed before the second began.
     Realtime,
 }
 
@@ -121,16 +140,24 @@ impl Dependency {
 )]
 #[strum(serialize_all = "kebab-case")]
 pub enum Isolation {
+    /// Forbids G0, G1 and inconsistent lists, but allows lost updates and read skew.
     ReadCommitted,
+    /// Forbids every anomaly except [`Kind::G2Item`], so it allows write skew.
     #[strum(serialize = "snapshot-isolation")]
     Snapshot,
+    /// Snapshot isolation in which a transaction sees its client's earlier transactions.
     #[strum(serialize = "strong-session-snapshot-isolation")]
     StrongSessionSnapshot,
+    /// Snapshot isolation in which a transaction sees all that committed before it began.
     #[strum(serialize = "strong-snapshot-isolation")]
     StrongSnapshot,
+    /// Checked as `Serializable`, from which it differs only for predicate reads.
     RepeatableRead,
+    /// The transactions appear to run one at a time, in any order.
     Serializable,
+    /// Serializable in an order that preserves the order of each client.
     StrongSessionSerializable,
+    /// Serializable in an order that agrees with real time.
     StrictSerializable,
 }
 

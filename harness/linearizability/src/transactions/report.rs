@@ -8,16 +8,20 @@ use std::fmt;
 /// The result of an isolation check.
 #[derive(Debug, Clone)]
 pub enum Verdict<'a> {
+    /// No anomaly was found that the isolation level forbids.
     Valid,
     /// The most severe anomaly.
     Invalid(&'a Anomaly),
+    /// No anomaly was found, but the history could not have shown one.
     Unknown(Inconclusive),
 }
 
 /// A checked history with its anomalies.
 #[derive(Debug, Clone)]
 pub struct Report {
+    /// The transactions that the anomalies refer to by index.
     pub history: History,
+    /// The level that was checked. Anomalies that it allows are not reported.
     pub isolation: Isolation,
     /// One example of each kind, the most severe first.
     pub anomalies: Vec<Anomaly>,
