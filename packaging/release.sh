@@ -15,14 +15,14 @@
 #   image       build the image REPOSITORY:VERSION; needs docker, podman or buildah
 #   push        push that image
 #
-# The harness has its own artifacts, for x86-64. These steps do not compile the server:
+# `sim-exec` has its own artifacts, for x86-64. These steps do not compile the server:
 #
-#   harness           the next three steps
-#   harness-build     build `sim-exec` and `histcheck`, which link the C library dynamically
-#   harness-archive   pack the binaries with the documentation and the examples; needs perl
-#   harness-deb       build a Debian package of the same files
-#   harness-image     build the image REPOSITORY-harness:VERSION
-#   harness-push      push that image
+#   sim-exec          the next three steps
+#   sim-exec-build    build `sim-exec` and `histcheck`, which link the C library dynamically
+#   sim-exec-archive  pack the binaries with the documentation and the examples; needs perl
+#   sim-exec-deb      build a Debian package of the same files
+#   sim-exec-image    build the image REPOSITORY-sim-exec:VERSION
+#   sim-exec-push     push that image
 #
 #   PROFILE=release    the Cargo profile (default: dist)
 #   LLVM_PROFDATA=FILE the llvm-profdata for `train`, of the LLVM version in `rustc -vV` (default: rustup's)
@@ -44,7 +44,7 @@ triple=$(uname -m)-unknown-linux-gnu
 profile=${PROFILE:-dist}
 out=${out:-$target/artifacts}
 binaries=${prebuilt:-$target/$triple/${profile/#dev/debug}}
-harness_binaries=${prebuilt:-$target/${profile/#dev/debug}}
+sim_exec_binaries=${prebuilt:-$target/${profile/#dev/debug}}
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 repository=${GITHUB_REPOSITORY:+ghcr.io/${GITHUB_REPOSITORY,,}}
 repository=${REPOSITORY:-${repository:-gamekeeper}}
@@ -207,19 +207,19 @@ step_image() { build_image packaging/Dockerfile "$repository"; }
 
 step_push() { "${ENGINE:-docker}" push "$repository:$version"; }
 
-harness_packages=(-p gamekeeper-executables -p gamekeeper-linearizability)
+sim_exec_packages=(-p gamekeeper-executables -p gamekeeper-linearizability)
 
 # The binaries cannot be static, because madsim finds the C library's functions with dlsym.
-step_harness-build() {
-  [ "$(uname -m)" = x86_64 ] || fail "sim-exec runs only on x86-64: omit the steps for the harness"
-  cargo build --locked --profile "$profile" "${harness_packages[@]}"
+step_sim-exec-build() {
+  [ "$(uname -m)" = x86_64 ] || fail "sim-exec runs only on x86-64: omit the steps for sim-exec"
+  cargo build --locked --profile "$profile" "${sim_exec_packages[@]}"
 }
 
 # BINARY_DIRECTORY DOCUMENT_DIRECTORY
-install_harness() {
+install_sim_exec() {
   local binary file
-  for binary in "$harness_binaries"/{sim-exec,histcheck}; do
-    [ -x "$binary" ] || fail "$binary not found: run the step \`harness-build\`, or set BINARIES"
+  for binary in "$sim_exec_binaries"/{sim-exec,histcheck}; do
+    [ -x "$binary" ] || fail "$binary not found: run the step \`sim-exec-build\`, or set BINARIES"
     [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
     install -D -t "$1" "$binary"
   done
@@ -235,19 +235,19 @@ install_harness() {
     s{`[^`\n]*`(*SKIP)(*FAIL)|!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
 }
 
-step_harness-archive() {
-  local name=gamekeeper-harness-$version-linux-x86_64
-  install_harness "$work/$name/bin" "$work/$name"
-  print_licences "${harness_packages[@]}" > "$work/$name/LICENSES"
+step_sim-exec-archive() {
+  local name=gamekeeper-sim-exec-$version-linux-x86_64
+  install_sim_exec "$work/$name/bin" "$work/$name"
+  print_licences "${sim_exec_packages[@]}" > "$work/$name/LICENSES"
   pack_archive "$name"
 }
 
-step_harness-deb() {
-  local root=$work/harness-deb glibc
-  install_harness "$root/usr/bin" "$root/usr/share/doc/gamekeeper-harness"
-  print_licences "${harness_packages[@]}" > "$root/usr/share/doc/gamekeeper-harness/copyright"
+step_sim-exec-deb() {
+  local root=$work/sim-exec-deb glibc
+  install_sim_exec "$root/usr/bin" "$root/usr/share/doc/gamekeeper-sim-exec"
+  print_licences "${sim_exec_packages[@]}" > "$root/usr/share/doc/gamekeeper-sim-exec/copyright"
   glibc=$(readelf --version-info "$root"/usr/bin/{sim-exec,histcheck} | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
-  pack_deb gamekeeper-harness "$root" << END
+  pack_deb gamekeeper-sim-exec "$root" << END
 Depends: libc6 (>= $glibc), libgcc-s1
 Section: devel
 Description: deterministic simulation testing for unmodified executables
@@ -257,19 +257,19 @@ Description: deterministic simulation testing for unmodified executables
 END
 }
 
-step_harness() {
-  step_harness-build
-  step_harness-archive
-  step_harness-deb
+step_sim-exec() {
+  step_sim-exec-build
+  step_sim-exec-archive
+  step_sim-exec-deb
 }
 
-step_harness-image() { build_image exec/packaging/Dockerfile "$repository-harness"; }
+step_sim-exec-image() { build_image exec/packaging/Dockerfile "$repository-sim-exec"; }
 
-step_harness-push() { "${ENGINE:-docker}" push "$repository-harness:$version"; }
+step_sim-exec-push() { "${ENGINE:-docker}" push "$repository-sim-exec:$version"; }
 
 if [ $# = 0 ]; then
   set -- check build archive deb chart
-  [ "$(uname -m)" != x86_64 ] || set -- "$@" harness
+  [ "$(uname -m)" != x86_64 ] || set -- "$@" sim-exec
   set -- "$@" checksums
 fi
 for step; do

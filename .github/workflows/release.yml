@@ -37,7 +37,7 @@ jobs:
           path: target/artifacts
 
   # The binaries link the C library dynamically, so they are built on the oldest supported system.
-  harness:
+  sim-exec:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -48,29 +48,29 @@ jobs:
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: Swatinem/rust-cache@v2
-      - run: packaging/release.sh check harness
+      - run: packaging/release.sh check sim-exec
       - run: ci/steps/install-packages.sh redis-server python3-redis
       - run: exec/ci/packages.sh target/artifacts
-      - run: dpkg -i target/artifacts/*.deb && exec/ci/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness
+      - run: dpkg -i target/artifacts/*.deb && exec/ci/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-sim-exec
       - uses: actions/upload-artifact@v7
         with:
-          name: artifacts-harness
+          name: artifacts-sim-exec
           path: target/artifacts
 
   image:
-    needs: harness
+    needs: sim-exec
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
       - run: packaging/release.sh check image
-      # The harness image has the archive's binaries, because only shards of the same binary merge.
+      # The sim-exec image has the archive's binaries, because only shards of the same binary merge.
       - uses: actions/download-artifact@v7
         with:
-          name: artifacts-harness
+          name: artifacts-sim-exec
           path: target
-      - run: tar -C target --strip-components=1 -xzf target/*.tar.gz && BINARIES=target/bin packaging/release.sh harness-image
-      - run: docker save "ghcr.io/${GITHUB_REPOSITORY,,}"{,-harness} -o image.tar
+      - run: tar -C target --strip-components=1 -xzf target/*.tar.gz && BINARIES=target/bin packaging/release.sh sim-exec-image
+      - run: docker save "ghcr.io/${GITHUB_REPOSITORY,,}"{,-sim-exec} -o image.tar
       - uses: actions/upload-artifact@v7
         with:
           name: image
@@ -100,7 +100,7 @@ jobs:
         run: |
           docker load -i image.tar
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          packaging/release.sh push harness-push
+          packaging/release.sh push sim-exec-push
       - name: Draft the release
         run: |
           awk -v version="${TAG#v}" '/^## / { wanted = $2 == version; next } wanted' CHANGELOG.md >notes.md

@@ -3,15 +3,15 @@
 # and prints the output directory. Needs root.
 #
 #   ci/packages/image.sh [DIR]             the server; DIR contains its binaries (default: the release build)
-#   ci/packages/image.sh --harness [DIR]   the harness, with the example of exec/ci/counter.Dockerfile
+#   ci/packages/image.sh --sim-exec [DIR]  sim-exec, with the example of exec/ci/counter.Dockerfile
 #
 # The output for the server is gamekeeper.tar (the image localhost/gamekeeper:test), root/ (its files) and
-# config.json. For the harness it is counter.tar (localhost/counter:test). MIRROR selects a Debian mirror.
+# config.json. For sim-exec it is counter.tar (localhost/counter:test). MIRROR selects a Debian mirror.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 product=server
-if [ "${1:-}" = --harness ]; then
-    product=harness
+if [ "${1:-}" = --sim-exec ]; then
+    product=sim_exec
     shift
 fi
 binaries=${1:-$(ci/steps/build.sh)}
@@ -32,10 +32,10 @@ build() {
         --build-arg BASE=localhost/base --build-context "binaries=$out/binaries" "$@" .
 }
 
-build_harness() {
+build_sim_exec() {
     rm -rf "${out:?}"/{binaries,counter.tar}
     install -D -s -t "$out/binaries" "$binaries"/{sim-exec,histcheck}
-    build -f exec/packaging/Dockerfile -t gamekeeper-harness:test
+    build -f exec/packaging/Dockerfile -t gamekeeper-sim-exec:test
     build -f exec/ci/counter.Dockerfile -t counter
     buildah push -q counter "docker-archive:$out/counter.tar:localhost/counter:test"
 }
@@ -55,6 +55,6 @@ if [ ! -e "$out/base.tar" ]; then
         "$out/new.tar" ${MIRROR:+"$MIRROR"}
     mv "$out/new.tar" "$out/base.tar"
 fi
-export -f build build_base build_harness build_server
+export -f build build_base build_sim_exec build_server
 out=$out binaries=$binaries unshare -mn bash -ec "build_base; build_$product" >&2
 echo "$out"

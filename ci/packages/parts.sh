@@ -28,7 +28,7 @@ run_job() {
     SEEDS=$(scaled 200 80) step job ci/packages/with-cluster.sh counter exec/ci/job.sh "$reports/job-kept"
 }
 
-part tutorial "Test the harness's packages, its tutorial and the script of its GitHub Action"
+part tutorial "Test sim-exec's packages, its tutorial and the script of its GitHub Action"
 run_tutorial() {
     install_packages redis-server python3-redis
     step tutorial exec/ci/packages.sh

@@ -27,7 +27,7 @@ build_with_docker() {
         "${build[@]}" -f packaging/Dockerfile -t localhost/gamekeeper:test .
     else
         install -D -t "$state/binaries" "$binaries"/{sim-exec,histcheck}
-        "${build[@]}" -f exec/packaging/Dockerfile -t localhost/gamekeeper-harness:test .
+        "${build[@]}" -f exec/packaging/Dockerfile -t localhost/gamekeeper-sim-exec:test .
         docker build -f exec/ci/counter.Dockerfile -t localhost/counter:test .
     fi
 }
@@ -46,7 +46,7 @@ run_on_kind() {
 
 run_without_engine() {
     local archives flags=()
-    [ "$image" = gamekeeper ] || flags=(--harness)
+    [ "$image" = gamekeeper ] || flags=(--sim-exec)
     archives=$(ci/packages/image.sh "${flags[@]}")
     ci/packages/cluster.sh up
     trap 'ci/packages/cluster.sh down' EXIT

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the harness as its users get it: the contents of the Debian package, and the tutorial and the
+# Tests sim-exec as its users get it: the contents of the Debian package, and the tutorial and the
 # GitHub Action's script with the archive.
 #
 #   exec/ci/packages.sh [DIR]     DIR contains both artifacts (default: pack the release build)
@@ -16,20 +16,20 @@ release=$work/releases/v$version
 
 echo "== packages"
 if [ -n "$artifacts" ]; then
-    install -D -m 644 -t "$release" "$artifacts"/gamekeeper-harness*
+    install -D -m 644 -t "$release" "$artifacts"/gamekeeper-sim-exec*
 else
     binaries=$(ci/steps/build.sh)
-    BINARIES=$binaries OUT=$release packaging/release.sh harness-archive harness-deb
+    BINARIES=$binaries OUT=$release packaging/release.sh sim-exec-archive sim-exec-deb
 fi
 OUT=$release packaging/release.sh checksums
 cd "$work"
 dpkg-deb --extract "$release"/*.deb deb
 for binary in sim-exec histcheck sim-ci; do expect 0 Usage "deb/usr/bin/$binary" --help; done
-expect 0 madsim cat deb/usr/share/doc/gamekeeper-harness/copyright
+expect 0 madsim cat deb/usr/share/doc/gamekeeper-sim-exec/copyright
 
 echo "== tutorial"
 tar -xzf "$release"/*.tar.gz
-cd gamekeeper-harness-*/
+cd gamekeeper-sim-exec-*/
 chmod a+rx "$work" # If this script runs as root, the tutorial switches to another user.
 "$tutorial" bin .
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/EXECUTABLES.md with an installed harness, without root or Rust, and checks
+# Runs the commands of docs/EXECUTABLES.md with an installed sim-exec, without root or Rust, and checks
 # the links in the installed documents. Needs cc, redis-server and python3-redis. exec/ci/debugger/test.py
 # covers the session in gdb.
 #
-#   exec/ci/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-harness    the Debian package
+#   exec/ci/tutorial.sh /usr/bin /usr/share/doc/gamekeeper-sim-exec   the Debian package
 #   exec/ci/tutorial.sh DIR/bin DIR                                   the unpacked archive
 set -euo pipefail
 documents=${2:?usage: exec/ci/tutorial.sh BINARY_DIRECTORY DOCUMENT_DIRECTORY}

@@ -1,4 +1,4 @@
-# docker build -f exec/packaging/Dockerfile -t gamekeeper-harness .
+# docker build -f exec/packaging/Dockerfile -t gamekeeper-sim-exec .
 #
 # A base image for sweeps: add your system to /system, as docs/CI.md shows. Containers need
 # `--security-opt seccomp=unconfined`, but neither root nor capabilities.

@@ -14,7 +14,7 @@ fail() {
 install_release() {
   local version package file
   version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$repository/Cargo.toml")
-  package=gamekeeper-harness-$version-linux-x86_64
+  package=gamekeeper-sim-exec-$version-linux-x86_64
   for file in "$package.tar.gz" SHA256SUMS; do
     curl --fail --silent --show-error --location --retry 3 -o "$RUNNER_TEMP/$file" "$RELEASES/v$version/$file" ||
       fail "cannot download $RELEASES/v$version/$file: use the tag of a published release, or set \`binary\`"
