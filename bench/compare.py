@@ -90,7 +90,12 @@ def parse_arguments():
     add("--rounds", type=int, default=3, help="measure each workload this many times (default: 3)")
     add("--seconds", type=float, default=2.5, help="run each measurement for this long (default: 2.5)")
     add("--port", type=int, default=27100, help="use the 60 ports after this one (default: 27100)")
-    add("--out", type=Path, default=ROOT / "runs/comparison", help="write data and results here (default: runs/comparison)")
+    add(
+        "--out",
+        type=Path,
+        default=ROOT / "runs/comparison",
+        help="write data and results here (default: runs/comparison)",
+    )
     add("--results", type=Path, help="report this results.json instead of measuring")
     add("--publish", action="store_true", help="update docs/PERFORMANCE.md and docs/comparison.svg")
     args = parser.parse_args()
@@ -163,7 +168,9 @@ def measure(args, commands, size):
             for workload in schedule:
                 load(system, workload, seconds / len(schedule))
 
-        rows = [{"servers": size, "workload": workload, **{system: [] for system in commands}} for workload in WORKLOADS]
+        rows = [
+            {"servers": size, "workload": workload, **{system: [] for system in commands}} for workload in WORKLOADS
+        ]
         for number in range(args.rounds):
             print(f"measuring round={number + 1} servers={size}", file=sys.stderr)
             for row in rows:

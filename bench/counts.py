@@ -124,7 +124,9 @@ def build_pair(directory, revision):
     if not is_in_git(f"{revision}^{{commit}}"):
         raise CountError(f"cannot find the revision {revision}; check its name, or fetch it")
     if not is_in_git(f"{revision}:bench/counts"):
-        raise CountError(f"{revision} predates this benchmark; `git log -- bench/counts` ends with the oldest usable commit")
+        raise CountError(
+            f"{revision} predates this benchmark; `git log -- bench/counts` ends with the oldest usable commit"
+        )
     command = [ROOT / "ci/simulator/build-pair.sh", directory, *BUILD]
     return subprocess.check_output(command, text=True, env=os.environ | {"PREVIOUS": revision}).strip()
 
@@ -149,7 +151,9 @@ def main():
         current = report("working tree", directory / "current", profiles)
     if risen := compare(previous, current):
         kinds = " and ".join(sorted(risen))
-        print(f"counts.py: a rise of {RISE_LIMIT:.0%} or more in {kinds}; find its cause with --profiles", file=sys.stderr)
+        print(
+            f"counts.py: a rise of {RISE_LIMIT:.0%} or more in {kinds}; find its cause with --profiles", file=sys.stderr
+        )
         sys.exit(1 if "instructions" in risen else 3)
 
 

@@ -11,7 +11,13 @@ def format_tables(results):
     parts = [results["conditions"] + "\n"]
     names = systems(results["rows"][0])
     for size, title in TITLES.items():
-        header = [title, *(f"{s}, requests/s" for s in names), "Ratio", "Range", *(f"{s}, p50 / p99 in ms" for s in names)]
+        header = [
+            title,
+            *(f"{s}, requests/s" for s in names),
+            "Ratio",
+            "Range",
+            *(f"{s}, p50 / p99 in ms" for s in names),
+        ]
         lines = [
             [*format_throughput(row), format_range(row), *(format_latency(row[system]) for system in names)]
             for row in select(results, size)

@@ -33,7 +33,11 @@ def pod_spec(script="sleep infinity", **container):
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     container |= {"name": "main", "image": IMAGE, "command": ["bash", "-c", script]}
     container["securityContext"] = defaults["securityContext"] | {"readOnlyRootFilesystem": False}
-    return {"containers": [container], "securityContext": defaults["podSecurityContext"], "terminationGracePeriodSeconds": 1}
+    return {
+        "containers": [container],
+        "securityContext": defaults["podSecurityContext"],
+        "terminationGracePeriodSeconds": 1,
+    }
 
 
 class Release:
@@ -76,7 +80,10 @@ class Release:
         return self.sh(code_blocks(f"kubernetes/{page}.md")[block].replace("zk-gamekeeper", self.name), fails=fails)
 
     def create_pod(self, name, spec):
-        self.sh("kubectl create -f -", json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
+        self.sh(
+            "kubectl create -f -",
+            json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}),
+        )
         self.sh(f"kubectl wait pod/{name} --for condition=Ready --timeout {HANG_GUARD}s")
 
     def install(self, **values):
@@ -114,7 +121,9 @@ class Release:
         """Wait until the rollout has finished and every member is healthy."""
         self.sh(f"kubectl rollout status statefulset/{self.name}")
         wait(lambda: [container.get("ready") for container in self.containers()] == [True for _ in self.ordinals()])
-        wait(lambda: self.run(f"kubectl exec {self.name}-0 -- gamekeeper status /etc/gamekeeper/zoo.cfg").returncode == 0)
+        wait(
+            lambda: self.run(f"kubectl exec {self.name}-0 -- gamekeeper status /etc/gamekeeper/zoo.cfg").returncode == 0
+        )
 
     def wait_until_unready(self, reason):
         wait(lambda: reason in self.run(f"kubectl exec {self.name}-0 -- curl -s localhost:7000/readyz").stdout)
@@ -142,7 +151,9 @@ class Writer:
         commands = "echo create /writes; echo create -e /owner; while sleep 0.3; do echo create -s /writes/; done"
         # The connect timeout is the session timeout divided by the number of addresses, and a deleted pod never responds.
         servers = ",".join([release.name] * 100)
-        release.create_pod("writer", pod_spec(f"({commands}) | zkcli --server {servers} --timeout 600000 --waitforconnection"))
+        release.create_pod(
+            "writer", pod_spec(f"({commands}) | zkcli --server {servers} --timeout 600000 --waitforconnection")
+        )
         wait(self.acknowledged)
 
     def acknowledged(self):

@@ -79,7 +79,9 @@ def test_rollout_evictions_and_lost_volumes(zk):
     assert old.isdisjoint(zk.pod_ids())
     old = zk.pod_ids()
     for ordinal in zk.ordinals():
-        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": f"{zk.name}-{ordinal}"}})
+        eviction = json.dumps(
+            {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": f"{zk.name}-{ordinal}"}}
+        )
         path = f"/api/v1/namespaces/{zk.namespace}/pods/{zk.name}-{ordinal}/eviction"
         wait(lambda: zk.run(f"kubectl create --raw {path} -f -", eviction).returncode == 0)
     wait(lambda: len(zk.pod_ids() - old) == 3)
@@ -96,7 +98,9 @@ def test_rollout_evictions_and_lost_volumes(zk):
 def test_invalid_values_change_no_pod(zk):
     zk.install()
     writer, old = Writer(zk), zk.pod_ids()
-    zk.sh("kubectl create secret generic garbage --from-literal tls.crt=x --from-literal tls.key=x --from-literal ca.crt=x")
+    zk.sh(
+        "kubectl create secret generic garbage --from-literal tls.crt=x --from-literal tls.key=x --from-literal ca.crt=x"
+    )
     for value, error in [
         ("config.tickTime=2s", "tickTime"),
         ("tls.quorum.secretName=garbage", "quorum-tls"),
@@ -341,7 +345,10 @@ def test_takeover_is_checked_beforehand(zk, ensemble):
     assert re.search(f"{zk.name}-1-takeover-check.*{log}", zk.follow("takeover", fails=True))
     zk.execute(1, f"sed -i s/broken/intact/ {log}")
     right = zk.values
-    for wrong, error in [({"persistence": {"directory": "wrong"}}, "persistence.directory"), ({"firstServerId": 0}, "firstServerId")]:
+    for wrong, error in [
+        ({"persistence": {"directory": "wrong"}}, "persistence.directory"),
+        ({"firstServerId": 0}, "firstServerId"),
+    ]:
         zk.values = right | wrong
         assert error in zk.follow("takeover", fails=True)
     zk.values = right
@@ -363,13 +370,17 @@ def test_subchart_with_standard_values(zk):
     parent = zk.directory / "parent"
     shutil.copytree(CHART, parent / "charts/gamekeeper")
     aliases = [{"name": "gamekeeper", "version": "*", "alias": name, "condition": f"{name}.enabled"} for name in "abc"]
-    (parent / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": aliases}))
+    (parent / "Chart.yaml").write_text(
+        json.dumps({"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": aliases})
+    )
     common = zk.values | {"enabled": True, "replicas": 1}
     custom = {
         "commonLabels": {"team": "storage"},
         "service": {"type": "NodePort", "port": 12181},
         "serviceAccount": {"name": "keeper", "annotations": {"role": "none"}},
-        "initContainers": pod_spec("touch /mnt/initialised", volumeMounts=[{"name": "data", "mountPath": "/mnt"}])["containers"],
+        "initContainers": pod_spec("touch /mnt/initialised", volumeMounts=[{"name": "data", "mountPath": "/mnt"}])[
+            "containers"
+        ],
     }
     zk.values = {"global": {"other": 1}, "a": common | custom, "b": common, "c": {"enabled": False}}
     zk.env["CHART"], zk.name = str(parent), "zk-a"
@@ -385,5 +396,7 @@ def test_subchart_with_standard_values(zk):
     assert zk.children(0, "/") == {"a"}
 
     digest = "sha256:" + "0" * 64
-    image = f"global.imageRegistry=mirror.example,a.image.repository=ghcr.io/org/app,a.image.tag=v1,a.image.digest={digest}"
+    image = (
+        f"global.imageRegistry=mirror.example,a.image.repository=ghcr.io/org/app,a.image.tag=v1,a.image.digest={digest}"
+    )
     assert f"mirror.example/org/app:v1@{digest}" in zk.sh(f'helm template zk "$CHART" --set {image}')

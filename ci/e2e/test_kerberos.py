@@ -68,7 +68,7 @@ class Realms:
         self.krb5_conf = directory / "krb5.conf"
         realms = "".join(f"{realm} = {{\n kdc = 127.0.0.1:{KDC_PORT}\n}}\n" for realm in (HOME, FOREIGN))
         self.krb5_conf.write_text(
-            f"[libdefaults]\ndefault_realm = {HOME}\ndns_canonicalize_hostname = false\nqualify_shortname = \"\"\n"
+            f'[libdefaults]\ndefault_realm = {HOME}\ndns_canonicalize_hostname = false\nqualify_shortname = ""\n'
             f"rdns = false\nudp_preference_limit = 1\npermitted_enctypes = {encryption_type}\n"
             f"[realms]\n{realms}[domain_realm]\nlocalhost = {HOME}\n"
         )
@@ -104,7 +104,10 @@ class Realms:
         run("kadmin.local", "-r", realm, *command)
 
     def flags(self):
-        return [f"-Djava.security.auth.login.config={self.dir}/jaas.conf", f"-Djava.security.krb5.conf={self.krb5_conf}"]
+        return [
+            f"-Djava.security.auth.login.config={self.dir}/jaas.conf",
+            f"-Djava.security.krb5.conf={self.krb5_conf}",
+        ]
 
     def kinit(self, user, *options):
         """Makes a new ticket cache with a ticket of this user the default."""
@@ -205,7 +208,10 @@ def test_every_client_authenticates_with_every_encryption_type(realms, classes):
             ["alice", "hbase", "super"],
         ),
         (
-            [REMOVE_REALM, f"security.auth_to_local=RULE:[2:$1@$0](hbase@{FOREIGN})s/.*/store/ RULE:[1:$1](a.*)s/.*/x/g"],
+            [
+                REMOVE_REALM,
+                f"security.auth_to_local=RULE:[2:$1@$0](hbase@{FOREIGN})s/.*/store/ RULE:[1:$1](a.*)s/.*/x/g",
+            ],
             ["xx", USERS["hbase"], "store/node1", USERS["super"]],
             [],
         ),

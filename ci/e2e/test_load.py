@@ -370,6 +370,8 @@ def test_reads_that_grow_after_a_write_has_overtaken_them_stay_within_the_memory
         writer.call(wire.set_data("/grows"))
         writer.socket.sendall(wire.set_data("/grows", bytes(1_000_000)))
         time.sleep(0.001)
-        reader.socket.sendall(wire.set_data("/other") + multi_read(wire.GET_DATA, ["/grows"] * 11) + wire.set_data("/other"))
+        reader.socket.sendall(
+            wire.set_data("/other") + multi_read(wire.GET_DATA, ["/grows"] * 11) + wire.set_data("/other")
+        )
         writer.response()
     assert server.peak_resident_bytes() < 200 << 20

@@ -50,7 +50,9 @@ def create_cgroup(cleanup, name, limit_bytes):
     group = parent / name
     group.mkdir()
     cleanup.callback(group.rmdir)
-    assert (group / limit).exists(), f"{parent} does not delegate the memory controller: run Docker with --cgroupns=host"
+    assert (group / limit).exists(), (
+        f"{parent} does not delegate the memory controller: run Docker with --cgroupns=host"
+    )
     (group / limit).write_text(str(limit_bytes))
     if (group / swap).exists():
         (group / swap).write_text("0")
@@ -320,7 +322,9 @@ def test_slow_lists_do_not_keep_a_neighbour_waiting(standalone):
 
 
 @pytest.mark.parametrize(
-    ("small_reads", "neighbours"), [(0, 0), (12_000, 0), (12_000, 12)], ids=["queued_pings", "spilled_pings", "full_pool"]
+    ("small_reads", "neighbours"),
+    [(0, 0), (12_000, 0), (12_000, 12)],
+    ids=["queued_pings", "spilled_pings", "full_pool"],
 )
 def test_a_slow_reader_of_a_pipeline_keeps_its_session(standalone, small_reads, neighbours):
     open_session(standalone).call(wire.creates(["/medium"]), wire.set_data("/medium", bytes(50_000)))

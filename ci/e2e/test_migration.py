@@ -24,8 +24,7 @@ def test_migration_round_trip_preserves_everything(ensemble):
     # timeout divided by the number of hosts, so with one host the session would expire first.
     hosts = [apache.address] * 5
     client, guarded, movable = (
-        KazooClient(hosts, timeout=30, connection_retry=forever, auth_data=identity)
-        for _ in range(3)
+        KazooClient(hosts, timeout=30, connection_retry=forever, auth_data=identity) for _ in range(3)
     )
     with apache.start_apache(*APACHE_FLAGS):
         client.start(timeout=60)

@@ -125,7 +125,9 @@ def test_sessions_and_writes_survive(ensemble, tmp_path, stack, step):
         client.create("/log")
     # The follower with the highest id is made to lag, because it would win if ids decided the bootstrap.
     lagging = [server for server in servers if server.mode() == "follower"][-1]
-    recent = sorted((server for server in servers if server is not lagging), key=lambda server: server.mode() != "leader")
+    recent = sorted(
+        (server for server in servers if server is not lagging), key=lambda server: server.mode() != "leader"
+    )
     hosts = ensemble.connect_string()
     source = pathlib.Path(__file__).with_name("Writer.java")
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": open(tmp_path / "java", "w")}
@@ -150,7 +152,10 @@ def test_sessions_and_writes_survive(ensemble, tmp_path, stack, step):
     for server in replaced:
         server.start()
     if step in STEPS:
-        has_reached = lambda: [server for server in recent if STEPS[step] in server.log()]
+
+        def has_reached():
+            return [server for server in recent if STEPS[step] in server.log()]
+
         wait_until(has_reached, f"the {step}", interval=0.01)
         victim = has_reached()[0]
         victim.kill()
@@ -181,7 +186,9 @@ def test_sessions_and_writes_survive(ensemble, tmp_path, stack, step):
 def test_a_voter_that_lost_a_session_does_not_release_its_lock(ensemble, stack):
     servers = [add_server(ensemble, id, IDS) for id in IDS]
     victim = servers[-1]
-    logs = lambda: sorted((victim.data / "version-2").glob("log.?????????"))
+
+    def logs():
+        return sorted((victim.data / "version-2").glob("log.?????????"))
 
     def kill_all():
         for server in reversed(servers):
@@ -404,7 +411,10 @@ def test_takeover_and_undo_survive_a_kill_at_every_rename_and_unlink(ensemble, t
     server.write_myid()
     alone = server.config.read_text()
     waiting = alone + "".join(f"{static_member(n)}\n" for n in [1, 2])
-    files = lambda: {path: path.read_bytes()[:4096] for path in server.data.glob("**/version-2/*") if path.suffix != ".tmp"}
+
+    def files():
+        return {path: path.read_bytes()[:4096] for path in server.data.glob("**/version-2/*") if path.suffix != ".tmp"}
+
     for log in server.data.glob("logs/version-2/log.*"):
         os.truncate(log, 1 << 16)  # The rest is preallocated.
     original = files()
@@ -417,7 +427,10 @@ def test_takeover_and_undo_survive_a_kill_at_every_rename_and_unlink(ensemble, t
     def run_until_recovered(prefix=()):
         server.config.write_text(waiting)
         server.start(prefix)
-        has_recovered = lambda: "recovery complete" in server.log()
+
+        def has_recovered():
+            return "recovery complete" in server.log()
+
         wait_until(lambda: has_recovered() or not server.is_running(), "the import")
         server.kill()
         server.config.write_text(alone)

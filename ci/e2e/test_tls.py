@@ -14,9 +14,7 @@ from kazoo.security import CREATOR_ALL_ACL, Id
 from .ensemble import CLIENT, SECURE
 from .tls import certificate, create_ca, start_with_tls
 
-pytestmark = pytest.mark.skipif(
-    os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite"
-)
+pytestmark = pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
 
 
 @pytest.fixture(autouse=True)
@@ -55,9 +53,7 @@ def test_clients_and_servers_require_certificates(ensemble, tmp_path):
 
     def ls(host):
         zkcli = [os.environ["ZKCLI"], "-server", f"{host}:{SECURE + 2}"]
-        done = subprocess.run(
-            [*zkcli, "-client-configuration", shell, "ls", "/"], capture_output=True, text=True
-        )
+        done = subprocess.run([*zkcli, "-client-configuration", shell, "ls", "/"], capture_output=True, text=True)
         return done.stdout + done.stderr
 
     assert "n1, n2, n3" in ls("127.0.0.1")

@@ -13,9 +13,7 @@ from kazoo.client import KazooClient
 from .ensemble import ADMIN, CLIENT, ELECTION, METRICS, QUORUM, SECURE
 
 PLAIN_PORT, SECURE_PORT, ADMIN_PORT, METRICS_PORT = CLIENT + 1, SECURE + 1, ADMIN + 1, METRICS + 1
-pytestmark = pytest.mark.skipif(
-    os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite"
-)
+pytestmark = pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
 TLS_1_2, TLS_1_3 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 LEAF = "basicConstraints=CA:FALSE"
 

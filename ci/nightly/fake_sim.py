@@ -51,5 +51,7 @@ if outcome == "crash":
     sys.exit(134)
 summary = json.loads(subprocess.run([sim, "merge", options["--out"], "--json"], stdout=subprocess.PIPE).stdout)
 # Unlike `merge`, a sweep does not miss the other shards.
-summary["not_run"] = {command: left for command, left in summary["not_run"].items() if shards == 1 or f" {shard}/" in command}
+summary["not_run"] = {
+    command: left for command, left in summary["not_run"].items() if shards == 1 or f" {shard}/" in command
+}
 print(json.dumps(summary))

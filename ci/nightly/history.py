@@ -38,7 +38,9 @@ class Sighting(Violation):
     @staticmethod
     def of(violation, plan):
         date = format_date(plan.started)
-        return Sighting(**asdict(violation), commit=plan.commit, has_changes=plan.has_changes, date=date, run_started=plan.started)
+        return Sighting(
+            **asdict(violation), commit=plan.commit, has_changes=plan.has_changes, date=date, run_started=plan.started
+        )
 
 
 @dataclass
@@ -90,7 +92,9 @@ class History:
             if found := re.match(r"([0-9a-f]+)\s+(\d+)\s+([0-9a-f]{8})\b", line):
                 self.fixed.add(" ".join(found.groups()))
             else:
-                self.problems.append(f"`{FIXED}` has the line `{line}`; replace it with the line that this page prints.")
+                self.problems.append(
+                    f"`{FIXED}` has the line `{line}`; replace it with the line that this page prints."
+                )
         self.read()
 
     def read(self):
@@ -132,7 +136,9 @@ class History:
         for directory in sorted(OUT.glob("*/"), key=lambda path: (not path.name.startswith("sweep-"), path)):
             # An edit can move a panic to another line. Those that have not moved take their entries first.
             places = {entry.last.identity for entry in self.entries}
-            for sighting in sorted(read_sightings(Job(directory.name, plan)), key=lambda seen: seen.identity not in places):
+            for sighting in sorted(
+                read_sightings(Job(directory.name, plan)), key=lambda seen: seen.identity not in places
+            ):
                 self.add(sighting)
         # Saving comes last, so that the page shows every entry even if the disk is full.
         for entry in self.entries:
@@ -142,7 +148,11 @@ class History:
 
     def add(self, sighting):
         # A fixed entry must not absorb the same symptom from a later run.
-        entries = [entry for entry in self.entries if not self.is_fixed(entry) or sighting.run_started <= entry.last.run_started]
+        entries = [
+            entry
+            for entry in self.entries
+            if not self.is_fixed(entry) or sighting.run_started <= entry.last.run_started
+        ]
         entry = find_entry(sighting, entries)
         if entry is None:
             self.entries.append(Entry(sighting, sighting))

@@ -119,7 +119,9 @@ class Violation:
     @staticmethod
     def of(failure):
         """Converts a failure of `sim merge --json`."""
-        return Violation(failure["signature"], failure.get("position"), failure["heading"], failure["seeds"][0], failure["replay"])
+        return Violation(
+            failure["signature"], failure.get("position"), failure["heading"], failure["seeds"][0], failure["replay"]
+        )
 
     @property
     def identity(self):
@@ -211,7 +213,9 @@ class Job:
             print("$", line, file=log, flush=True)
             environment = os.environ | variables
             try:
-                done = subprocess.run(command, stdout=subprocess.PIPE, stderr=log, text=True, env=environment, timeout=timeout)
+                done = subprocess.run(
+                    command, stdout=subprocess.PIPE, stderr=log, text=True, env=environment, timeout=timeout
+                )
             except subprocess.TimeoutExpired:
                 raise JobError(f"`{line}` timed out") from None
             if "--json" not in command:
@@ -257,7 +261,9 @@ def sweep_shard(shard, job):
     for index, sweep in enumerate(SWEEPS):
         first = plan.first + index * SEEDS_PER_SWEEP
         seconds = math.ceil(plan.budget_minutes * 60 * sweep.budget_percent / 100 / plan.shards)
-        summary = job.sweep(sweep.directory, first, None, "--budget", f"{seconds}s", "--shard", f"{shard}/{plan.shards}", *sweep.flags)
+        summary = job.sweep(
+            sweep.directory, first, None, "--budget", f"{seconds}s", "--shard", f"{shard}/{plan.shards}", *sweep.flags
+        )
         if summary["not_run"]:
             reason = summary["save_error"] or "it was interrupted"
             raise JobError(f"the sweep {sweep.directory} has not spent its budget: {reason}")
@@ -280,7 +286,9 @@ def check_scenarios(job):
     done = job.run("ci/simulator/negative.sh", str(NEGATIVE_SEEDS), codes=(0, 1), BINARY=SIM, KEEP=keep)
     job.show(done.stdout)
     if done.returncode:
-        job.status.problems.append("A file in `scenarios/negative` no longer tests its story: no run violates a property.")
+        job.status.problems.append(
+            "A file in `scenarios/negative` no longer tests its story: no run violates a property."
+        )
 
 
 def describe_gap(summary):
@@ -327,7 +335,9 @@ def parse_store_violation(output, test, seeds):
 
 def install_valgrind():
     """Returns whether Valgrind is available afterwards."""
-    return subprocess.call("valgrind --version >/dev/null 2>&1 || ci/steps/install-packages.sh valgrind", shell=True) == 0
+    return (
+        subprocess.call("valgrind --version >/dev/null 2>&1 || ci/steps/install-packages.sh valgrind", shell=True) == 0
+    )
 
 
 def benchmark(job):

@@ -61,7 +61,9 @@ def make_plan(budget=BUDGET_DEFAULT, shards=1, first=None, previous=None):
 
 
 def make_parser():
-    parser = argparse.ArgumentParser("ci/nightly.sh", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser = argparse.ArgumentParser(
+        "ci/nightly.sh", description=__doc__, formatter_class=argparse.RawTextHelpFormatter
+    )
     add = parser.add_argument
     add("jobs", nargs="*", metavar="JOB", help="run only these jobs (default: all)")
     add(

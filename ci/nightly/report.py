@@ -8,7 +8,18 @@ import textwrap
 from pathlib import Path
 
 from history import DIRECTORY, FIXED, KNOWN, History
-from jobs import OUT, SIM, Job, JobError, count_verdicts, describe_commit, find_results, format_date, list_jobs, write_atomically
+from jobs import (
+    OUT,
+    SIM,
+    Job,
+    JobError,
+    count_verdicts,
+    describe_commit,
+    find_results,
+    format_date,
+    list_jobs,
+    write_atomically,
+)
 
 PAGE = OUT / "report/report.md"
 # The report's copy of the history, to which the page links.
@@ -33,7 +44,9 @@ def shrink(job, entry, seconds):
         run = Path(directory, "run")
         page = Path(directory, "shrunk.html")
         try:
-            job.run(SIM, "shrink", *shlex.split(flags), "--budget", f"{seconds}s", "--out", scenario, timeout=HANG_SECONDS)
+            job.run(
+                SIM, "shrink", *shlex.split(flags), "--budget", f"{seconds}s", "--out", scenario, timeout=HANG_SECONDS
+            )
         except JobError as error:
             # The file has the smallest scenario up to then.
             job.show(f"Shrinking did not finish: {error}.")
@@ -89,7 +102,9 @@ class Findings:
 
     def list_unfixed(self, is_known):
         history = self.history
-        return [entry for entry in history.entries if not history.is_fixed(entry) and history.is_known(entry) == is_known]
+        return [
+            entry for entry in history.entries if not history.is_fixed(entry) and history.is_known(entry) == is_known
+        ]
 
     def list_new(self):
         return [entry for entry in self.list_unfixed(is_known=False) if entry.first.run_started == self.plan.started]
@@ -157,7 +172,9 @@ class Findings:
         yield "## Sweeps"
         yield from self.totals
         for failure in self.undecided:
-            yield format_block(f"# {failure['count']} x {failure['heading']}\n{format_command(failure['replay'], self.plan)}")
+            yield format_block(
+                f"# {failure['count']} x {failure['heading']}\n{format_command(failure['replay'], self.plan)}"
+            )
         yield "## Invariants that were never evaluated"
         yield ", ".join(f"`{name}`" for name in self.never_evaluated) or "None."
 
@@ -166,8 +183,14 @@ def format_costs(plan, jobs):
     minutes = {job.name: job.status.cpu_seconds / 60 for job in jobs}
     fixed = {name: cost for name, cost in minutes.items() if not name.startswith("sweep-")}
     sweeps = sum(cost for name, cost in minutes.items() if name not in fixed)
-    rows = {f"**Sweeps**, with a budget of {plan.budget_minutes}": sweeps, "**Fixed costs**": sum(fixed.values()), **fixed}
-    return "\n".join(["| Job | CPU minutes |", "|---|--:|", *(f"| {name} | {cost:.1f} |" for name, cost in rows.items())])
+    rows = {
+        f"**Sweeps**, with a budget of {plan.budget_minutes}": sweeps,
+        "**Fixed costs**": sum(fixed.values()),
+        **fixed,
+    }
+    return "\n".join(
+        ["| Job | CPU minutes |", "|---|--:|", *(f"| {name} | {cost:.1f} |" for name, cost in rows.items())]
+    )
 
 
 def write(plan):

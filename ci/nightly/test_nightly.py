@@ -1,6 +1,6 @@
 """Tests ci/nightly.sh in a small repository, with fake builds, sweeps and benchmarks.
 
-    SIM=target/debug/sim python3 -B ci/nightly/test_nightly.py
+SIM=target/debug/sim python3 -B ci/nightly/test_nightly.py
 """
 
 import json
@@ -38,7 +38,9 @@ class NightlyTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         with tempfile.TemporaryDirectory() as out:
-            subprocess.check_output([SIM, "sweep", "--seeds=0..1", "--scenario=scenarios/calm.toml", "--out", out], cwd=ROOT)
+            subprocess.check_output(
+                [SIM, "sweep", "--seeds=0..1", "--scenario=scenarios/calm.toml", "--out", out], cwd=ROOT
+            )
             header, run = map(json.loads, Path(out, "results.jsonl").read_text().splitlines())
         header["properties"] = ["Busy", "Idle"]
         run |= {"evaluations": {"Busy": {"evaluated": 1}}, "probes": {}, "unchecked": []}
@@ -121,7 +123,9 @@ class NightlyTest(unittest.TestCase):
         page = self.expect([ONE_FAILURE])
         self.assertRegex(page, f"(?s)## Open failures.*{command}")
         self.follow_advice(page, "known")
-        self.assertRegex(self.expect([], outcomes={7: INVALID}), f"(?s)## Known failures.*{command}.*Last seen.*--seed 7 ")
+        self.assertRegex(
+            self.expect([], outcomes={7: INVALID}), f"(?s)## Known failures.*{command}.*Last seen.*--seed 7 "
+        )
         self.write("ci/known-failures.txt", "")
         self.expect([ONE_FAILURE], "report")
         self.follow_advice(page, "fixed")
@@ -184,10 +188,17 @@ class NightlyTest(unittest.TestCase):
         shutil.move(self.root / "runs/nightly/report", self.root / "artifact-20")
         shutil.rmtree(self.root / "runs")
         self.write("artifact-30/log.txt", "")
-        restore = ["env", f"PATH={self.root}/bin:{os.environ['PATH']}", "GITHUB_REPOSITORY=a/b", "ci/nightly/restore-history.sh"]
+        restore = [
+            "env",
+            f"PATH={self.root}/bin:{os.environ['PATH']}",
+            "GITHUB_REPOSITORY=a/b",
+            "ci/nightly/restore-history.sh",
+        ]
         self.write("bin/gh", "#!/bin/sh\nexit 1")
         self.assertEqual(subprocess.call(restore, cwd=self.root), 1)
-        self.write("bin/gh", '#!/bin/sh\n[ "$1" = api ] || exec cp -R "artifact-$3" "$7"; printf "1 10\\n3 30\\n2 20\\n"')
+        self.write(
+            "bin/gh", '#!/bin/sh\n[ "$1" = api ] || exec cp -R "artifact-$3" "$7"; printf "1 10\\n3 30\\n2 20\\n"'
+        )
         subprocess.check_call(restore, cwd=self.root)
         self.assertNotIn("history was missing", self.expect([ONE_FAILURE]))
 
@@ -208,7 +219,11 @@ class NightlyTest(unittest.TestCase):
         self.expect([ONE_FAILURE])
 
     def test_failed_or_crashed_search_of_the_store_is_kept(self):
-        self.expect([ONE_FAILURE], STORE="101", STORE_OUTPUT="broken promise: no loss\nreplay: STORE_SEARCH_REPLAY=3,9 cargo test")
+        self.expect(
+            [ONE_FAILURE],
+            STORE="101",
+            STORE_OUTPUT="broken promise: no loss\nreplay: STORE_SEARCH_REPLAY=3,9 cargo test",
+        )
         self.expect(["fixed: 2."], OTHER_SEEDS, STORE="101")
         page = self.expect(["fixed: 2."])
         self.assertRegex(page, "(?s)no loss.*STORE_SEARCH_REPLAY=3,9 cargo test .*STORE_SEARCH_FIRST=5000 ")
@@ -254,12 +269,24 @@ class NightlyTest(unittest.TestCase):
             # Four runs check the story.
             self.assertIn("Of 304 runs", self.expect([], f"--budget 5 --shards {shards}"))
             self.assertNotIn("Missing runs", (self.root / "runs/nightly/report/sweeps/index.html").read_text())
-            headers = (json.loads(path.read_text().split("\n")[0]) for path in self.root.glob("runs/*/sweep-*/*/*/default/*.jsonl"))
-            self.assertEqual(sorted(header["shard"] for header in headers), [[shard, shards] for shard in range(shards)])
+            headers = (
+                json.loads(path.read_text().split("\n")[0])
+                for path in self.root.glob("runs/*/sweep-*/*/*/default/*.jsonl")
+            )
+            self.assertEqual(
+                sorted(header["shard"] for header in headers), [[shard, shards] for shard in range(shards)]
+            )
 
     def test_bad_arguments_are_rejected_before_the_last_run_is_removed(self):
         self.start("build")
-        for arguments in ("--budget 0", "--budget 2h", "--shards 0", "--previous x", "--budget 5 sweep-0", "build sweep-1"):
+        for arguments in (
+            "--budget 0",
+            "--budget 2h",
+            "--shards 0",
+            "--previous x",
+            "--budget 5 sweep-0",
+            "build sweep-1",
+        ):
             self.assertEqual(self.start(arguments).returncode, 2, arguments)
         self.assertTrue((self.root / "runs/nightly/build/sim").exists())
 

@@ -63,7 +63,9 @@ class Campaign:
                 return
             self.runner.check_budget()
             log(f"building the tests of {suite} for {len(self.list_living())} mutants")
-            tests = [test for artifact in self.workspace.build_tests(SUITES[suite]) for test in running.list_tests(artifact)]
+            tests = [
+                test for artifact in self.workspace.build_tests(SUITES[suite]) for test in running.list_tests(artifact)
+            ]
             tests = [test for test in tests if any(pattern in test.name for pattern in patterns)]
             unmatched -= {pattern for pattern in patterns for test in tests if pattern in test.name}
             log(f"running {len(tests)} tests without mutants")
@@ -151,9 +153,13 @@ def print_report(mutants, scores, seed_count):
     print(f"\n{'directory':32}", *(f"{result:>16}" for result in scoring.RESULTS))
     for directory, counts in [*sorted(directories.items()), ("total", totals)]:
         print(f"{directory:32}", *(f"{counts[result]:16}" for result in scoring.RESULTS))
-    unfinished = [it.seeds for it in scores.values() if it.has_passed_tests and not it.failed_seed and it.seeds < seed_count]
+    unfinished = [
+        it.seeds for it in scores.values() if it.has_passed_tests and not it.failed_seed and it.seeds < seed_count
+    ]
     if unfinished:
-        print(f"{len(unfinished)} survivors have passed only {min(unfinished)} to {max(unfinished)} of the {seed_count} seeds")
+        print(
+            f"{len(unfinished)} survivors have passed only {min(unfinished)} to {max(unfinished)} of the {seed_count} seeds"
+        )
     by_tests = totals[scoring.TESTS]
     by_both = by_tests + totals[scoring.SEEDS]
     print(
@@ -169,13 +175,27 @@ def parse_arguments():
     option("paths", nargs="*", type=Path, metavar="PATH", help="mutate these files and directories of core/src")
     option("--diff", metavar="COMMIT", help="mutate the lines that have changed since this commit")
     option("--draw", type=int, default=0, help="choose the mutants with this seed (default: %(default)s)")
-    option("--count", type=int, help=f"draw this many mutants (default: all with PATH or --diff, otherwise {DRAW_COUNT})")
+    option(
+        "--count", type=int, help=f"draw this many mutants (default: all with PATH or --diff, otherwise {DRAW_COUNT})"
+    )
     option("--only", nargs="+", metavar="ID", help="score only these of the selected mutants")
     option("--suite", choices=SUITES, help="run only these tests (default: both suites)")
-    option("--tests", nargs="+", default=[""], metavar="TEXT", help="run only the tests with one of these texts in their names")
+    option(
+        "--tests",
+        nargs="+",
+        default=[""],
+        metavar="TEXT",
+        help="run only the tests with one of these texts in their names",
+    )
     option("--seeds", type=int, default=80, help="give each survivor this many seeds (default: %(default)s)")
     option("--first", type=int, help="start at this seed (default: that of the draw)")
-    option("--budget", type=float, default=math.inf, metavar="MINUTES", help="start no run after this CPU time, including builds")
+    option(
+        "--budget",
+        type=float,
+        default=math.inf,
+        metavar="MINUTES",
+        help="start no run after this CPU time, including builds",
+    )
     option("--jobs", type=int, default=os.cpu_count(), help="run this many processes (default: one per CPU)")
     option("--dir", type=Path, default=default_dir, help="keep builds and results here (default: %(default)s)")
     args = parser.parse_args()
@@ -211,7 +231,9 @@ def score(args):
     mutants = candidates and workspace.select(candidates, args.count)
     ids = [mutant.id for mutant in mutants]
     if unknown := set(args.only or []) - set(ids):
-        raise RuntimeError(f"no such mutants: {' '.join(unknown)}; repeat the selection that reported them, unless their code has changed")
+        raise RuntimeError(
+            f"no such mutants: {' '.join(unknown)}; repeat the selection that reported them, unless their code has changed"
+        )
     if not mutants:
         print("the selected lines have no mutant that compiles")
         return

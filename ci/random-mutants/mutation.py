@@ -141,7 +141,13 @@ def list_mutants(root, file, seed):
     for place in list_places(root, file):
         for mutant in place:
             name = mutant.function().child_by_field_name("name")
-            key = (str(mutant.file), name and name.text, b"".join(mutant.node.text.split()), mutant.kind, mutant.variant)
+            key = (
+                str(mutant.file),
+                name and name.text,
+                b"".join(mutant.node.text.split()),
+                mutant.kind,
+                mutant.variant,
+            )
             occurrences[key] += 1
             mutant.id = digest((key, occurrences[key]))
         mutants.append(min(place, key=lambda mutant: digest((seed, mutant.id))))

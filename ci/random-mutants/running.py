@@ -45,10 +45,15 @@ def list_tests(artifact):
     """Returns the tests that `cargo test` runs in one binary."""
 
     def list_names(*flags):
-        return subprocess.check_output([artifact["executable"], "--list", "--format=terse", *flags], text=True).splitlines()
+        return subprocess.check_output(
+            [artifact["executable"], "--list", "--format=terse", *flags], text=True
+        ).splitlines()
 
     lines = sorted(set(list_names()) - set(list_names("--ignored")))
-    return [Test(artifact["executable"], Path(artifact["manifest_path"]).parent, line.removesuffix(": test")) for line in lines]
+    return [
+        Test(artifact["executable"], Path(artifact["manifest_path"]).parent, line.removesuffix(": test"))
+        for line in lines
+    ]
 
 
 def spent_cpu_s():
@@ -80,7 +85,9 @@ class Runner:
             process = subprocess.Popen(
                 ["sh", "-c", f'{limits} && exec "$@"', "sh", *command],
                 cwd=directory or scratch,
-                env=dict(os.environ, MUTANTS=",".join(ids), MUTANTS_LOG=log, TMPDIR=scratch, RUST_BACKTRACE="0", **PROPTEST),
+                env=dict(
+                    os.environ, MUTANTS=",".join(ids), MUTANTS_LOG=log, TMPDIR=scratch, RUST_BACKTRACE="0", **PROPTEST
+                ),
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.DEVNULL,

@@ -2,7 +2,13 @@
 
 from dataclasses import dataclass, field
 
-TESTS, SEEDS, SURVIVED, NOT_REACHED, NOT_RUN = RESULTS = ("killed by tests", "killed by seeds", "survived", "not reached", "not run")
+TESTS, SEEDS, SURVIVED, NOT_REACHED, NOT_RUN = RESULTS = (
+    "killed by tests",
+    "killed by seeds",
+    "survived",
+    "not reached",
+    "not run",
+)
 # A mutant gets no further seeds after this many runs without a verdict, because each can take minutes.
 INCONCLUSIVE_MAX = 2
 # A test spreads its mutants over as many groups as it can run in this time, because mutants in a group can hide each other.
@@ -114,7 +120,9 @@ def run_seed(simulate, seed, baseline, scores, parallel_map=map):
             done = [score for score in group if is_unchanged and score.id in run.active]
         for score in done:
             score.add_seed(seed, run, baseline)
-        rest = sorted((score for score in group if score not in done), key=lambda it: (-it.changed_seeds, it.active_seeds))
+        rest = sorted(
+            (score for score in group if score not in done), key=lambda it: (-it.changed_seeds, it.active_seeds)
+        )
         return [rest] if done else [rest[: len(rest) // 2], rest[len(rest) // 2 :]]
 
     due = []

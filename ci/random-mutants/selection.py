@@ -23,7 +23,9 @@ def select_diff(mutants, root, revision):
     def git(*arguments):
         return subprocess.check_output(["git", *arguments], cwd=root, text=True)
 
-    if subprocess.run(["git", "rev-parse", "--verify", f"{revision}^{{commit}}"], cwd=root, capture_output=True).returncode:
+    if subprocess.run(
+        ["git", "rev-parse", "--verify", f"{revision}^{{commit}}"], cwd=root, capture_output=True
+    ).returncode:
         raise RuntimeError(f"`{revision}` is not a commit; name one, such as HEAD or origin/main")
     untracked = git("ls-files", "--others", "--exclude-standard").splitlines()
     changed = {}
@@ -31,4 +33,6 @@ def select_diff(mutants, root, revision):
         diff = git("diff", "--unified=0", "--inter-hunk-context=0", "--no-color", "--no-ext-diff", revision, "--", file)
         hunks = re.findall(r"^@@ \S+ \+(\d+)(?:,(\d+))? @@", diff, re.MULTILINE)
         changed[file] = {int(start) + offset for start, length in hunks for offset in range(int(length or 1))}
-    return [it for it in mutants if str(it.file) in untracked or changed[it.file].intersection(mutation.list_lines(it.node))]
+    return [
+        it for it in mutants if str(it.file) in untracked or changed[it.file].intersection(mutation.list_lines(it.node))
+    ]

@@ -22,8 +22,12 @@ class Workspace:
         self.rejected = directory / "rejected"
         self.rejected.mkdir(exist_ok=True)
         self.jobs = jobs
-        names = subprocess.check_output("git ls-files -z --cached --others --exclude-standard".split(), cwd=ROOT, text=True)
-        self.sources = {Path(name): (ROOT / name).read_bytes() for name in sorted(names.split("\0")) if (ROOT / name).is_file()}
+        names = subprocess.check_output(
+            "git ls-files -z --cached --others --exclude-standard".split(), cwd=ROOT, text=True
+        )
+        self.sources = {
+            Path(name): (ROOT / name).read_bytes() for name in sorted(names.split("\0")) if (ROOT / name).is_file()
+        }
 
     def write(self, mutants, ids):
         files = dict(self.sources)
@@ -51,14 +55,18 @@ class Workspace:
         messages = [json.loads(line) for line in done.stdout.splitlines()]
         errors = list_errors(messages)
         if done.returncode != 0 and not (errors and may_fail):
-            raise RuntimeError(f"cargo {arguments[0]} failed:\n" + "".join(it["rendered"] for it in errors) + done.stderr)
+            raise RuntimeError(
+                f"cargo {arguments[0]} failed:\n" + "".join(it["rendered"] for it in errors) + done.stderr
+            )
         return messages
 
     def list_broken(self, groups, ids):
         """Compiles groups of mutants, each from another function. Returns the groups whose function has an error."""
         self.write([mutant for group in groups for mutant in group], ids)
         errors = list_errors(self.cargo("check", "--package=gamekeeper-core", may_fail=True))
-        places = [place for error in errors for span in error["spans"] if span["is_primary"] for place in list_places(span)]
+        places = [
+            place for error in errors for span in error["spans"] if span["is_primary"] for place in list_places(span)
+        ]
 
         def has_error(mutant):
             lines = mutation.list_lines(mutant.function())
@@ -87,7 +95,9 @@ class Workspace:
             self.list_broken([], ids)
             culprits = find_culprits(broken, lambda groups: self.list_broken(groups, ids))
             if not culprits:
-                raise RuntimeError(f"the mutants near {broken[0][0]} compile only separately; select fewer with --count")
+                raise RuntimeError(
+                    f"the mutants near {broken[0][0]} compile only separately; select fewer with --count"
+                )
             for mutant in culprits:
                 self.rejection(mutant).touch()
 

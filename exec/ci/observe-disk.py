@@ -32,9 +32,22 @@ IMAGE_MIB = {"ext4": 32, "xfs": 300}
 MKFS_OPTIONS = {"ext4": ["-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0"], "xfs": []}
 OPEN_FLAGS = {"buffered": 0, "dsync": os.O_DSYNC, "sync": os.O_SYNC, "direct": os.O_DIRECT}
 WEIGHTS = {
-    "append": 6, "write": 6, "store": 4, "truncate": 3, "fallocate": 2, "create": 2, "replace": 1,
-    "link": 1, "rename": 4, "unlink": 1, "fsync": 2, "fdatasync": 3, "msync": 2, "syncfs": 0.3,
-    "write-back": 3, "commit": 2,
+    "append": 6,
+    "write": 6,
+    "store": 4,
+    "truncate": 3,
+    "fallocate": 2,
+    "create": 2,
+    "replace": 1,
+    "link": 1,
+    "rename": 4,
+    "unlink": 1,
+    "fsync": 2,
+    "fdatasync": 3,
+    "msync": 2,
+    "syncfs": 0.3,
+    "write-back": 3,
+    "commit": 2,
 }
 CLONE_NEWNS = 0x20000
 SYNC_FILE_RANGE_WRITE = 2
@@ -59,7 +72,7 @@ class Generator:
 
     def program(self):
         calls = []
-        for path in FILES[:self.random.randint(1, 2)]:
+        for path in FILES[: self.random.randint(1, 2)]:
             self.files[path] = {"len": 0}
             calls.append({"call": "create", "path": path})
             for _ in range(self.random.randint(0, 3)):
@@ -81,7 +94,14 @@ class Generator:
             offset -= offset % SECTOR
             length += -length % SECTOR
         self.files[path]["len"] = max(self.files[path]["len"], offset + length)
-        return {"call": "write", "path": path, "offset": offset, "len": length, "value": next(self.values), "mode": mode}
+        return {
+            "call": "write",
+            "path": path,
+            "offset": offset,
+            "len": length,
+            "value": next(self.values),
+            "mode": mode,
+        }
 
     def call(self, kind):
         """Returns a call of this kind, or None if the chosen arguments do not allow one."""
@@ -188,7 +208,7 @@ def execute_on_descriptor(call, descriptor):
             assert written == length
         case "store":
             with mmap.mmap(descriptor, 0) as mapping:
-                mapping[offset:offset + length] = data_of(call)
+                mapping[offset : offset + length] = data_of(call)
         case "msync":
             with mmap.mmap(descriptor, 0) as mapping:
                 mapping.flush(offset, length)
@@ -274,8 +294,9 @@ class Rig:
         with self.mounted(chunks):
             paths = sorted(path for path in self.root.rglob("*") if path.is_file())
             return {
-                str(path.relative_to(self.root)):
-                    [[byte, len(list(run))] for byte, run in itertools.groupby(path.read_bytes())]
+                str(path.relative_to(self.root)): [
+                    [byte, len(list(run))] for byte, run in itertools.groupby(path.read_bytes())
+                ]
                 for path in paths
             }
 
@@ -285,10 +306,15 @@ class Rig:
             for call in calls:
                 execute(call, self.root)
             copies = [self.cut_power()]
-            steps = [[{"call": "commit"}], [
-                {"call": "write-back", "path": path, "offset": page * PAGE, "len": PAGE, "waits": True}
-                for path in FILES for page in range(5) if (self.root / path).exists() and choices.random() < 0.5
-            ]]
+            steps = [
+                [{"call": "commit"}],
+                [
+                    {"call": "write-back", "path": path, "offset": page * PAGE, "len": PAGE, "waits": True}
+                    for path in FILES
+                    for page in range(5)
+                    if (self.root / path).exists() and choices.random() < 0.5
+                ],
+            ]
             choices.shuffle(steps)
             for step in steps:
                 for call in step:

@@ -38,12 +38,24 @@ TESTS = ROOT / "exec/executables/tests"
 ROTATION = 13
 LIGHT_EXAMPLES = ["counter/no-sync", "counter/sync", "redis/rewrite"]
 HEAVY_EXAMPLES = [
-    "etcd/cluster", "gamekeeper/restore", "gamekeeper/standalone", "mariadb/register",
-    "openraft/wait-for-recovery", "postgres/register", "redb/redb-5", "sqlite/wal-posix", "zookeeper/ensemble",
+    "etcd/cluster",
+    "gamekeeper/restore",
+    "gamekeeper/standalone",
+    "mariadb/register",
+    "openraft/wait-for-recovery",
+    "postgres/register",
+    "redb/redb-5",
+    "sqlite/wal-posix",
+    "zookeeper/ensemble",
 ]
 QUICK_CASES = [
-    "conformance/*", "counter/no-sync/*", "redis/rewrite/1",
-    "compose/container", "compose/counter", "explore/*", "run/*",
+    "conformance/*",
+    "counter/no-sync/*",
+    "redis/rewrite/1",
+    "compose/container",
+    "compose/counter",
+    "explore/*",
+    "run/*",
 ]
 # These fields of a result describe the build or the real time.
 VOLATILE_FIELDS = ["binary", "checker_ns", "command", "cpu_ns", "machine_cpu_ns", "replay", "revision"]
@@ -225,10 +237,20 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("old", type=Path, metavar="OLD", help="sim-exec before the change")
     parser.add_argument("new", type=Path, metavar="NEW", help="sim-exec after the change")
-    parser.add_argument("patterns", nargs="*", default=QUICK_CASES, metavar="CASE",
-                        help="run these cases, such as 'redis/*', or '*' for all (default: a quick subset)")
-    parser.add_argument("--work", type=Path, default=ROOT / "target/same-runs", metavar="DIR",
-                        help="use this work directory (default: target/same-runs)")
+    parser.add_argument(
+        "patterns",
+        nargs="*",
+        default=QUICK_CASES,
+        metavar="CASE",
+        help="run these cases, such as 'redis/*', or '*' for all (default: a quick subset)",
+    )
+    parser.add_argument(
+        "--work",
+        type=Path,
+        default=ROOT / "target/same-runs",
+        metavar="DIR",
+        help="use this work directory (default: target/same-runs)",
+    )
     args = parser.parse_args()
     for binary in (args.old, args.new):
         if not binary.is_file():

@@ -71,36 +71,41 @@ class Debugger(unittest.TestCase):
             with self.subTest(stalls=bool(plan)):
                 self.record("./crash; exit $?", plan)
                 self.assertEqual("stalls for" in self.sim_exec(0, "report", "run", "--from=0", "--to=9"), bool(plan))
-                self.debug([
-                    ("monitor time", r"debugging  crash .* just before it"),
-                    ("thread apply all -c backtrace -full", r"limit = 20"),
-                    (f"watch {target}", "Hardware watchpoint"),
-                    ("reverse-continue", r"Old value = .*0x0\nNew value = .*ticks.*\n.*clear"),
-                    ("delete", ""),
-                    (f"break {tick}", ""),
-                    ("reverse-continue", r"round=19\)"),
-                    ("reverse-continue", r"round=18\)"),
-                    ("continue", r"round=19\)"),
-                    ("delete", ""),
-                    ("continue", "No more reverse-execution history|end of recorded history"),
-                ])
-                self.debug([
-                    ("monitor time", r"\n0\.050000 s"),
-                    (f"tbreak {tick} if round == 3", ""),
-                    ("continue", r"round=3\)"),
-                    *([("next", "")] if language == "go" else []),
-                    ("next", r"\*target \+="),
-                    ("print doubled", r"= 6\n"),
-                    (f"set var {ticks} = 19", "Cannot access memory"),
-                    (f"watch {ticks}", ""),
-                    ("continue", "Old value = 3\nNew value = 4"),
-                    ("delete", ""),
-                    ("finish", r"main \(.*\) at"),
-                    (f"break {tick}", ""),
-                    ("ignore $bpnum 99", ""),
-                    ("continue", ""),
-                    ("info breakpoints", "already hit 17 times"),
-                ], "--at=0.05")
+                self.debug(
+                    [
+                        ("monitor time", r"debugging  crash .* just before it"),
+                        ("thread apply all -c backtrace -full", r"limit = 20"),
+                        (f"watch {target}", "Hardware watchpoint"),
+                        ("reverse-continue", r"Old value = .*0x0\nNew value = .*ticks.*\n.*clear"),
+                        ("delete", ""),
+                        (f"break {tick}", ""),
+                        ("reverse-continue", r"round=19\)"),
+                        ("reverse-continue", r"round=18\)"),
+                        ("continue", r"round=19\)"),
+                        ("delete", ""),
+                        ("continue", "No more reverse-execution history|end of recorded history"),
+                    ]
+                )
+                self.debug(
+                    [
+                        ("monitor time", r"\n0\.050000 s"),
+                        (f"tbreak {tick} if round == 3", ""),
+                        ("continue", r"round=3\)"),
+                        *([("next", "")] if language == "go" else []),
+                        ("next", r"\*target \+="),
+                        ("print doubled", r"= 6\n"),
+                        (f"set var {ticks} = 19", "Cannot access memory"),
+                        (f"watch {ticks}", ""),
+                        ("continue", "Old value = 3\nNew value = 4"),
+                        ("delete", ""),
+                        ("finish", r"main \(.*\) at"),
+                        (f"break {tick}", ""),
+                        ("ignore $bpnum 99", ""),
+                        ("continue", ""),
+                        ("info breakpoints", "already hit 17 times"),
+                    ],
+                    "--at=0.05",
+                )
 
     def test_c(self):
         self.check_language("c", "{}")
@@ -114,45 +119,51 @@ class Debugger(unittest.TestCase):
     def test_both_ends_of_a_process(self):
         self.compile("c")
         self.record("./crash")
-        self.debug([
-            ("rwatch target", ""),
-            ("reverse-continue", r"Value = .*0x0\n.*tick"),
-            ("delete", ""),
-            ("reverse-finish", r"tick\(round\);"),
-            ("step", r"doubled = 2"),
-            ("next", r"\*target \+="),
-            ("reverse-next", r"doubled = 2"),
-            ("reverse-continue", r"history[\s\S]*ld-linux|_start"),
-            ("break main", ""),
-            ("continue", r"main \(argc=1"),
-        ])
+        self.debug(
+            [
+                ("rwatch target", ""),
+                ("reverse-continue", r"Value = .*0x0\n.*tick"),
+                ("delete", ""),
+                ("reverse-finish", r"tick\(round\);"),
+                ("step", r"doubled = 2"),
+                ("next", r"\*target \+="),
+                ("reverse-next", r"doubled = 2"),
+                ("reverse-continue", r"history[\s\S]*ld-linux|_start"),
+                ("break main", ""),
+                ("continue", r"main \(argc=1"),
+            ]
+        )
         self.debug([("break main", ""), ("continue", r"main \(argc=1")], "--process=crash", "--at=0")
 
     def test_iterations_with_equal_registers_are_distinct(self):
         self.compile("c")
         self.record("./crash repeat")
-        self.debug([
-            ("break *&repeating", ""),
-            ("reverse-continue", ""),
-            ("print ticks", "= 19\n"),
-            ("reverse-continue", ""),
-            ("print ticks", "= 18\n"),
-            ("delete", ""),
-            ("watch ticks", ""),
-            ("reverse-continue", "Old value = 18\nNew value = 17"),
-            ("reverse-continue", "Old value = 17\nNew value = 16"),
-            ("continue", "Old value = 16\nNew value = 17"),
-            ("reverse-continue", "Old value = 17\nNew value = 16"),
-        ])
+        self.debug(
+            [
+                ("break *&repeating", ""),
+                ("reverse-continue", ""),
+                ("print ticks", "= 19\n"),
+                ("reverse-continue", ""),
+                ("print ticks", "= 18\n"),
+                ("delete", ""),
+                ("watch ticks", ""),
+                ("reverse-continue", "Old value = 18\nNew value = 17"),
+                ("reverse-continue", "Old value = 17\nNew value = 16"),
+                ("continue", "Old value = 16\nNew value = 17"),
+                ("reverse-continue", "Old value = 17\nNew value = 16"),
+            ]
+        )
 
     def test_going_back_after_a_long_computation(self):
         self.compile("c")
         self.record("./crash compute")
-        self.debug([
-            ("reverse-finish", r"tick\(0\);"),
-            ("watch target", ""),
-            ("reverse-continue", "target = NULL"),
-        ])
+        self.debug(
+            [
+                ("reverse-finish", r"tick\(0\);"),
+                ("watch target", ""),
+                ("reverse-continue", "target = NULL"),
+            ]
+        )
 
     def test_traps_count_against_no_limit(self):
         self.compile("c")
@@ -208,7 +219,9 @@ class Debugger(unittest.TestCase):
         self.sim_exec(0, "pack", "run", "--out=failure.simpack")
         os.remove("crash")
         os.remove("system.toml")
-        self.debug([("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.simpack")
+        self.debug(
+            [("backtrace", r"round=20\)"), ("info sharedlibrary", r"Yes .*target:.*libc")], run="failure.simpack"
+        )
 
     def test_archive_has_symbols_and_sources_at_the_end_of_the_run(self):
         Path("idle.c").write_text("#include <unistd.h>\nint main(void) { pause(); /* in the archive */ }\n")
@@ -227,12 +240,15 @@ class Debugger(unittest.TestCase):
         os.rename(re.search(r"run directory (\S+)", found)[1], "run")
         self.sim_exec(0, "pack", "run", "--out=crash.simpack")
         os.remove("reload")
-        self.debug([
-            ("backtrace 1", r"#0 +handle \(request="),
-            # Under some schedules, the other thread has set the pointer again before the crash.
-            ("watch config if config != 0", ""),
-            ("reverse-continue", r"unload \(\) at .*\n.*config = NULL"),
-        ], run="crash.simpack")
+        self.debug(
+            [
+                ("backtrace 1", r"#0 +handle \(request="),
+                # Under some schedules, the other thread has set the pointer again before the crash.
+                ("watch config if config != 0", ""),
+                ("reverse-continue", r"unload \(\) at .*\n.*config = NULL"),
+            ],
+            run="crash.simpack",
+        )
 
     def test_deadlock_of_a_command(self):
         self.compile("c")

@@ -96,7 +96,9 @@ def transcribe(round_, sequence, results):
     for step in range(rounds.SETUP_STEPS, len(sequence.steps)):
         words = []
         if fault := round_.faults.get(step):
-            words.append(fault.kind + "@" + "".join(end[0] for end, at in sequence.machines.items() if at == fault.machine))
+            words.append(
+                fault.kind + "@" + "".join(end[0] for end, at in sequence.machines.items() if at == fault.machine)
+            )
         for end, call in sequence.steps[step].items():
             if result := results.get(Point(step, "call", end)):
                 words.append(f"{end[0]}:{call}={result}".removesuffix("=ok"))
@@ -153,10 +155,14 @@ def main():
     arguments = parser.parse_args()
     seeds = range(arguments.first, arguments.first + arguments.rounds)
     with ThreadPoolExecutor(1) as simulator, ThreadPoolExecutor(CONCURRENT_ROUNDS) as pool:
-        differences = [it for found in pool.map(lambda seed: compare(seed, arguments, simulator), seeds) for it in found]
+        differences = [
+            it for found in pool.map(lambda seed: compare(seed, arguments, simulator), seeds) for it in found
+        ]
     if arguments.record:
         arguments.record.write_text("".join(record(seeds, arguments.out)))
-    print(f"{len(seeds) * rounds.SEQUENCES} sequences from seed {arguments.first}: {len(differences)} differ from Linux")
+    print(
+        f"{len(seeds) * rounds.SEQUENCES} sequences from seed {arguments.first}: {len(differences)} differ from Linux"
+    )
     for difference in differences:
         print(difference)
     return 1 if differences and not arguments.report else 0

@@ -168,8 +168,15 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     option = parser.add_argument
     option("names", nargs="*", metavar="BUG", help=f"search only for these of {', '.join(bugs)}")
-    option("--seeds", type=int, default=200, metavar="COUNT", help="limit the seeds of each search (default: %(default)s)")
-    option("--rare-seeds", type=int, metavar="COUNT", help="use this limit for the bugs that may be missed (default: --seeds)")
+    option(
+        "--seeds", type=int, default=200, metavar="COUNT", help="limit the seeds of each search (default: %(default)s)"
+    )
+    option(
+        "--rare-seeds",
+        type=int,
+        metavar="COUNT",
+        help="use this limit for the bugs that may be missed (default: --seeds)",
+    )
     option("--first", type=int, default=0, metavar="SEED", help="start at this seed (default: 0)")
     option("--out", type=Path, default="runs/known-bugs", help="keep failing runs here (default: %(default)s)")
     option("--sim", type=Path, help="use this sim-exec instead of building it")
