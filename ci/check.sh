@@ -29,6 +29,8 @@ finish() {
 rustup component list --installed 2>/dev/null | grep -q '^rustfmt' || rustup component add rustfmt
 rustup component list --installed 2>/dev/null | grep -q '^clippy' || rustup component add clippy
 
+# Both installations need this package, and apt-get cannot run twice concurrently.
+python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
 # The installations are network-bound, so they run in the background.
 ci/server/install-clients.sh &
 installing_clients=$!
@@ -80,7 +82,7 @@ lint() {
 step "build"
 binaries=$(ci/steps/build.sh)
 
-step "book, links, workflows, chart and dependencies"
+step "book, links, workflows, scripts, chart and dependencies"
 wait $installing_tools || { echo "check.sh: ci/steps/install-tools.sh failed; see above" >&2; exit 1; }
 ci/steps/repository.sh
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the book, and checks the links in the documentation, the GitHub workflows, the Helm chart,
-# the runbooks, all shell scripts, and the licences and sources of the dependencies. Compiles nothing.
+# the runbooks, all shell and Python scripts, and the licences and sources of the dependencies. Compiles nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
@@ -22,6 +22,9 @@ diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" |
     exit 1
 }
 list_shell_scripts | sort -u | xargs -d '\n' shellcheck
+ruff=${CARGO_TARGET_DIR:-target}/ruff/bin/ruff
+"$ruff" check
+"$ruff" format --check
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
