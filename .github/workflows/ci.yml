@@ -12,7 +12,8 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 40
+    # ci/check.sh takes up to 25 minutes, and needs another 45 to report a test that hangs.
+    timeout-minutes: 75
     # The client tests install Debian packages, which requires root.
     container:
       image: rust:1.95-bookworm
