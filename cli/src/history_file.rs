@@ -5,6 +5,7 @@
 //! rewritten in place as soon as an unrecorded write may have happened. After a write error nothing
 //! more is written, and the recording fails.
 
+use anyhow::{Context as _, bail};
 use gamekeeper_checker::history::{Header, Record, World, Writer};
 use std::fmt;
 use std::fs::File;
@@ -99,15 +100,15 @@ impl HistoryFile {
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn check_writable(path: &Path) -> Result<(), String> {
-        let error_at = |error: io::Error| format!("{}: {error}", path.display());
+    pub fn check_writable(path: &Path) -> anyhow::Result<()> {
+        let name = || path.display().to_string();
         match File::create_new(path) {
-            Ok(_) => std::fs::remove_file(path).map_err(error_at),
+            Ok(_) => std::fs::remove_file(path).with_context(name),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 let opened = File::options().append(true).open(path);
-                opened.map(drop).map_err(error_at)
+                opened.map(drop).with_context(name)
             }
-            Err(error) => Err(error_at(error)),
+            Err(error) => Err(error).with_context(name),
         }
     }
 
@@ -116,17 +117,17 @@ impl HistoryFile {
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn create(path: &Path, header: Header) -> Result<HistoryFile, String> {
-        let error_at = |error: io::Error| format!("{}: {error}", path.display());
-        let file = File::create(path).map_err(error_at)?;
-        let header_bytes = header_line(&header).map_err(error_at)?.len();
+    pub fn create(path: &Path, header: Header) -> anyhow::Result<HistoryFile> {
+        let name = || path.display().to_string();
+        let file = File::create(path).with_context(name)?;
+        let header_bytes = header_line(&header).with_context(name)?.len();
         let output = SharedOutput(Arc::new(Mutex::new(Output {
             file,
             lines: Vec::with_capacity(2 * BUFFER_BYTES),
             written: 0,
         })));
-        let writer = Writer::new(output.clone(), &header).map_err(error_at)?;
-        output.lock().write_lines().map_err(error_at)?;
+        let writer = Writer::new(output.clone(), &header).with_context(name)?;
+        output.lock().write_lines().with_context(name)?;
         Ok(HistoryFile {
             path: path.to_owned(),
             header,
@@ -185,12 +186,15 @@ impl HistoryFile {
     /// # Errors
     ///
     /// This write or an earlier one failed.
-    pub fn flush(&mut self) -> Result<(), String> {
+    pub fn flush(&mut self) -> anyhow::Result<()> {
         if self.failed.is_none() {
             let written = self.output.lock().write_lines();
             self.keep_first_error(written);
         }
-        self.failed.clone().map_or(Ok(()), Err)
+        match &self.failed {
+            Some(error) => bail!("{error}"),
+            None => Ok(()),
+        }
     }
 
     /// Flushes the file and returns the number of records.
@@ -198,7 +202,7 @@ impl HistoryFile {
     /// # Errors
     ///
     /// This write or an earlier one failed.
-    pub fn finish(mut self) -> Result<u64, String> {
+    pub fn finish(mut self) -> anyhow::Result<u64> {
         self.flush().map(|()| self.records)
     }
 
@@ -249,12 +253,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [fresh, old] = ["fresh.jsonl", "old.jsonl"].map(|name| dir.path().join(name));
         std::fs::write(&old, "kept").unwrap();
-        assert_eq!(HistoryFile::check_writable(&fresh), Ok(()));
+        HistoryFile::check_writable(&fresh).unwrap();
         assert!(!fresh.exists());
-        assert_eq!(HistoryFile::check_writable(&old), Ok(()));
+        HistoryFile::check_writable(&old).unwrap();
         assert_eq!(std::fs::read_to_string(&old).unwrap(), "kept");
         for bad in [dir.path().join("none/a.jsonl"), dir.path().into()] {
-            let error = HistoryFile::check_writable(&bad).unwrap_err();
+            let error = format!("{:#}", HistoryFile::check_writable(&bad).unwrap_err());
             assert!(error.starts_with(&*bad.to_string_lossy()), "{error}");
         }
     }
@@ -268,7 +272,7 @@ mod tests {
         file.mark_open();
         file.mark_open();
         file.push(&final_mark());
-        assert_eq!(file.finish(), Ok(2));
+        assert_eq!(file.finish().unwrap(), 2);
         let history = history::read(BufReader::new(File::open(&path).unwrap())).unwrap();
         assert_eq!(history.header.world, World::Open);
         assert_eq!(history.records, [final_mark(), final_mark()]);
@@ -300,10 +304,10 @@ mod tests {
         file.flush().unwrap();
         file.output.lock().file = File::create("/dev/full").unwrap();
         file.push(&final_mark());
-        let error = file.flush().unwrap_err();
+        let error = format!("{:#}", file.flush().unwrap_err());
         assert!(error.contains("history.jsonl: No space"), "{error}");
         file.push(&final_mark());
-        assert_eq!(file.finish(), Err(error));
+        assert_eq!(format!("{:#}", file.finish().unwrap_err()), error);
         let history = history::read(BufReader::new(File::open(&path).unwrap())).unwrap();
         assert_eq!(history.records, [final_mark()]);
     }
@@ -311,7 +315,10 @@ mod tests {
     #[test]
     fn error_names_the_file() {
         let path = Path::new("/nowhere/x.jsonl");
-        let error = HistoryFile::create(path, Header::default()).unwrap_err();
+        let error = format!(
+            "{:#}",
+            HistoryFile::create(path, Header::default()).unwrap_err()
+        );
         assert!(error.starts_with("/nowhere/x.jsonl: "), "{error}");
     }
 }

@@ -3,6 +3,7 @@
 //! In ZooKeeper: `ConnectStringParser`.
 
 use crate::console::print_error;
+use anyhow::{Context as _, anyhow, bail};
 use gamekeeper_protocol::path;
 use gamekeeper_workload::Server;
 use std::net::{Ipv6Addr, SocketAddr};
@@ -28,8 +29,8 @@ impl Host {
     /// # Errors
     ///
     /// The brackets or the port are malformed.
-    pub fn parse(text: &str) -> Result<Host, String> {
-        let invalid = || format!("{text:?} is not host:port, as in localhost:2181 or [::1]:2181");
+    pub fn parse(text: &str) -> anyhow::Result<Host> {
+        let invalid = || anyhow!("{text:?} is not host:port, as in localhost:2181 or [::1]:2181");
         let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
         let (name, port) = match (text.strip_prefix('['), text.rsplit_once(':')) {
             (Some(bracketed), _) => match bracketed.split_once(']') {
@@ -73,8 +74,8 @@ impl Host {
     /// # Errors
     ///
     /// The name cannot be resolved.
-    pub async fn resolve_one_family(&self) -> Result<Vec<SocketAddr>, String> {
-        let mut found = self.resolve().await.map_err(|error| error.to_string())?;
+    pub async fn resolve_one_family(&self) -> anyhow::Result<Vec<SocketAddr>> {
+        let mut found = self.resolve().await?;
         if found.iter().any(SocketAddr::is_ipv4) {
             found.retain(SocketAddr::is_ipv4);
         }
@@ -108,20 +109,18 @@ impl ConnectString {
     /// # Errors
     ///
     /// An entry or the chroot is malformed, or there are no entries or too many.
-    pub fn parse(text: &str) -> Result<ConnectString, String> {
+    pub fn parse(text: &str) -> anyhow::Result<ConnectString> {
         let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         let chroot = if chroot == "/" { "" } else { chroot };
         if !chroot.is_empty() {
             let checked = path::validate(chroot);
-            checked.map_err(|error| format!("invalid chroot {chroot:?}: {error}"))?;
+            checked.with_context(|| format!("invalid chroot {chroot:?}"))?;
         }
         let entries = hosts.split(',').map(str::trim);
         let hosts = entries.filter(|entry| !entry.is_empty()).map(Host::parse);
         let hosts: Vec<Host> = hosts.collect::<Result<_, _>>()?;
         if hosts.is_empty() || hosts.len() > HOSTS_MAX {
-            return Err(format!(
-                "{text:?} must list 1 to {HOSTS_MAX} servers as host:port,host:port"
-            ));
+            bail!("{text:?} must list 1 to {HOSTS_MAX} servers as host:port,host:port");
         }
         let chroot = chroot.to_owned();
         Ok(ConnectString { hosts, chroot })
@@ -134,18 +133,18 @@ impl ConnectString {
 /// # Errors
 ///
 /// No host can be resolved.
-pub async fn resolve(hosts: &[Host]) -> Result<Vec<Server>, String> {
+pub async fn resolve(hosts: &[Host]) -> anyhow::Result<Vec<Server>> {
     let mut servers = Vec::new();
     let mut errors = Vec::new();
     for host in hosts {
         let first = (servers.len() + errors.len()) as u32 + 1;
         match host.resolve_one_family().await {
             Ok(found) => servers.extend((first..).zip(found).map(|(id, addr)| Server { id, addr })),
-            Err(error) => errors.push(error),
+            Err(error) => errors.push(format!("{error:#}")),
         }
     }
     if servers.is_empty() {
-        return Err(errors.join("; "));
+        bail!(errors.join("; "));
     }
     for error in errors {
         print_error(&format!(
@@ -182,11 +181,11 @@ mod tests {
         for bad in [
             "", ",/a", "a:x", "a:65536", "[::1", "[]", "[::1]7", "[::1]:",
         ] {
-            let error = ConnectString::parse(bad).expect_err(bad);
+            let error = format!("{:#}", ConnectString::parse(bad).expect_err(bad));
             assert!(error.contains("host:port"), "{error}");
         }
         for bad in ["a/b/", "a//b", "a/b/.."] {
-            let error = ConnectString::parse(bad).expect_err(bad);
+            let error = format!("{:#}", ConnectString::parse(bad).expect_err(bad));
             assert!(error.starts_with("invalid chroot"), "{error}");
         }
     }

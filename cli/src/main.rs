@@ -13,14 +13,17 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse_from(accept_single_dashes(std::env::args_os())) {
         Ok(arguments) => arguments,
-        Err(error) if !error.use_stderr() => return finish(console::check_output(error.print())),
+        Err(error) if !error.use_stderr() => {
+            return finish(console::check_output(error.print()).map_err(anyhow::Error::msg));
+        }
         Err(error) => return fail(&parse_error_line(&error.to_string())),
     };
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
-    let print = |summary: &dyn Display| console::print(format!("{summary}\n"));
+    let print =
+        |summary: &dyn Display| console::print(format!("{summary}\n")).map_err(anyhow::Error::msg);
     let code = match arguments.command {
         Some(Command::Proxy(arguments)) => {
             let done = runtime.block_on(proxy::run(arguments));
@@ -38,8 +41,8 @@ fn main() -> ExitCode {
     code
 }
 
-fn finish(done: Result<(), String>) -> ExitCode {
-    done.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS)
+fn finish(done: anyhow::Result<()>) -> ExitCode {
+    done.map_or_else(|error| fail(&format!("{error:#}")), |()| ExitCode::SUCCESS)
 }
 
 fn fail(message: &str) -> ExitCode {

@@ -9,6 +9,7 @@ use crate::history_file::HistoryFile;
 use crate::hosts::{self, ConnectString, Host};
 use crate::shell::{Failure, session::Session};
 use crate::stop::until_stopped;
+use anyhow::{anyhow, bail};
 use gamekeeper_checker::history::{Start, StartNode, Value, World};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
 use gamekeeper_protocol::{Acl, CreateMode, ErrorCode, Request, Response};
@@ -74,13 +75,11 @@ impl fmt::Display for RecordSummary {
 /// # Errors
 ///
 /// The cluster does not respond, the chroot does not exist, or the file cannot be written.
-pub async fn run(mut arguments: RecordArguments) -> Result<RecordSummary, String> {
+pub async fn run(mut arguments: RecordArguments) -> anyhow::Result<RecordSummary> {
     let ConnectString { hosts, chroot } = ConnectString::parse(&arguments.hosts)?;
     if !arguments.chroot.is_empty() && !arguments.chroot.starts_with('/') {
         let chroot = &arguments.chroot;
-        return Err(format!(
-            "--chroot: {chroot:?} is not an absolute path, as in /tests"
-        ));
+        bail!("--chroot: {chroot:?} is not an absolute path, as in /tests");
     }
     // From here on, every path is absolute.
     arguments.chroot.insert_str(0, &chroot);
@@ -132,7 +131,7 @@ pub async fn run(mut arguments: RecordArguments) -> Result<RecordSummary, String
     })
 }
 
-fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, String> {
+fn specs(arguments: &RecordArguments) -> anyhow::Result<Vec<WorkloadSpec>> {
     let mut specs = Vec::new();
     for &kind in &arguments.workload {
         let spec = WorkloadSpec {
@@ -140,9 +139,9 @@ fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, String> {
             timeout_ms: arguments.session_timeout_ms,
             ..WorkloadSpec::moderate(kind)
         };
-        spec.check()?;
+        spec.check().map_err(anyhow::Error::msg)?;
         if specs.contains(&spec) {
-            return Err(format!("--workload: {kind:?} is listed twice"));
+            bail!("--workload: {kind:?} is listed twice");
         }
         specs.push(spec);
     }
@@ -166,7 +165,7 @@ async fn record_until_done<T>(
     recorder: &Recorder,
     file: &mut HistoryFile,
     work: impl Future<Output = T>,
-) -> Result<T, String> {
+) -> anyhow::Result<T> {
     let mut work = std::pin::pin!(work);
     loop {
         let done = tokio::time::timeout(WRITE_EVERY, work.as_mut()).await;
@@ -185,7 +184,7 @@ async fn open_root(
     rt: &TokioRuntime,
     servers: &[Server],
     arguments: &RecordArguments,
-) -> Result<(Chroot, Start), String> {
+) -> anyhow::Result<(Chroot, Start)> {
     let chroot = arguments.chroot.trim_end_matches('/');
     // Check the file first, so that a failure leaves no node behind.
     HistoryFile::check_writable(&arguments.out)?;
@@ -199,9 +198,7 @@ async fn open_root(
     let Ok(start) = tokio::time::timeout(OPEN_WAIT, create).await else {
         let hosts = &arguments.hosts;
         let seconds = OPEN_WAIT.as_secs();
-        return Err(format!(
-            "--hosts: none of {hosts} accepted a session and a write within {seconds} s"
-        ));
+        bail!("--hosts: none of {hosts} accepted a session and a write within {seconds} s");
     };
     Ok((Chroot::new(&root_path), start?))
 }
@@ -213,7 +210,7 @@ async fn create_root(
     chroot: &str,
     root_path: &str,
     arguments: &RecordArguments,
-) -> Result<Start, String> {
+) -> anyhow::Result<Start> {
     loop {
         let addrs = servers.iter().map(|server| server.addr).collect();
         let config = ClientConfig::new(addrs, arguments.session_timeout_ms);
@@ -226,8 +223,8 @@ async fn create_root(
             }
             Err(ClientError::Server(code)) => {
                 return Err(match code {
-                    ErrorCode::NoNode => format!("--chroot: {chroot:?} does not exist"),
-                    other => format!("--chroot: cannot create {root_path:?}: {other:?}"),
+                    ErrorCode::NoNode => anyhow!("--chroot: {chroot:?} does not exist"),
+                    other => anyhow!("--chroot: cannot create {root_path:?}: {other:?}"),
                 });
             }
             Err(_) => tokio::time::sleep(RETRY).await,

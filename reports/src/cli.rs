@@ -8,6 +8,7 @@ use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
 use crate::{at, ci, html, output, sweep_page, timeline};
+use anyhow::bail;
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -61,22 +62,22 @@ impl RunArguments {
         is_requested.then_some((self.from.unwrap_or(0), self.to.unwrap_or(u64::MAX)))
     }
 
-    fn check(&self, lanes: &Lanes) -> Result<(), String> {
+    fn check(&self, lanes: &Lanes) -> anyhow::Result<()> {
         let begins = self.at.or(self.from).unwrap_or(0);
         if begins > lanes.end {
-            Err(format!(
+            bail!(
                 "the run ended at {}; specify an earlier time",
                 seconds(lanes.end)
-            ))
+            )
         } else if self.to.is_some_and(|to| to < begins) {
-            Err("--to is before --from; swap them".into())
+            bail!("--to is before --from; swap them")
         } else {
             Ok(())
         }
     }
 
     /// Returns the id of the server that `--server` specifies by id, host name or name.
-    fn find_server(&self, lanes: &Lanes) -> Result<Option<u16>, String> {
+    fn find_server(&self, lanes: &Lanes) -> anyhow::Result<Option<u16>> {
         let Some(name) = &self.server else {
             return Ok(None);
         };
@@ -91,18 +92,18 @@ impl RunArguments {
                 .iter()
                 .map(|lane| lanes.names.server_label(lane.id)),
         );
-        Err(format!(
+        bail!(
             "there is no server {name}: the run has {} ({})",
             known.len(),
             known.join(", ")
-        ))
+        )
     }
 
     /// Prints the report and writes the requested files.
-    pub fn report(&self, interpreter: &dyn Interpreter) -> Result<(), String> {
+    pub fn report(&self, interpreter: &dyn Interpreter) -> anyhow::Result<()> {
         let run = read(&self.dir, interpreter)?;
         if self.at.is_some() && run.scenario.timing.is_none() {
-            return Err("these servers do not report their state: use --from and --to".into());
+            bail!("these servers do not report their state: use --from and --to");
         }
         let lanes = Lanes::of(&run);
         let server = self.find_server(&lanes)?;
@@ -125,9 +126,7 @@ impl RunArguments {
                 });
                 timeline::lines(&entries, &lanes.names)
             }
-            (None, None) if self.json => {
-                serde_json::to_string(&summary).map_err(|error| error.to_string())? + "\n"
-            }
+            (None, None) if self.json => serde_json::to_string(&summary)? + "\n",
             (None, None) if run.outcome.verdict == Verdict::Valid && !self.verbose => {
                 summary.brief()
             }
@@ -168,7 +167,7 @@ pub struct MergeArguments {
 
 impl MergeArguments {
     /// Prints the summary of the sweeps, and returns its exit code.
-    pub fn merge(&self, interpreter: &dyn Interpreter) -> Result<u8, String> {
+    pub fn merge(&self, interpreter: &dyn Interpreter) -> anyhow::Result<u8> {
         if let Some(dir) = &self.out {
             output::create_dir(dir).map_err(|error| Error::output_dir(dir, error))?;
         }
@@ -221,10 +220,10 @@ pub struct DiffArguments {
 
 impl DiffArguments {
     /// Prints the difference between the sweeps, and returns its exit code.
-    pub fn diff(&self) -> Result<u8, String> {
+    pub fn diff(&self) -> anyhow::Result<u8> {
         let difference = Difference::between(&self.old, &self.new)?;
         let text = if self.json {
-            serde_json::to_string(&difference).map_err(|error| error.to_string())? + "\n"
+            serde_json::to_string(&difference)? + "\n"
         } else {
             difference.to_string()
         };
@@ -239,24 +238,24 @@ pub fn write_sweep_page(
     dir: &Path,
     summary: &SweepSummary,
     interpreter: &dyn Interpreter,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let index = sweep_page::write(dir, summary, interpreter)?;
     print_error(&format!("page       {}", index.display()));
     Ok(())
 }
 
 /// Writes to standard output and flushes it.
-pub fn print(text: &str) -> Result<(), String> {
+pub fn print(text: &str) -> anyhow::Result<()> {
     check_output(io::stdout().write_all(text.as_bytes()))
 }
 
 /// Flushes standard output after a write whose result is `written`. Returns an error message if the
 /// write or the flush failed.
-pub fn check_output(written: io::Result<()>) -> Result<(), String> {
+pub fn check_output(written: io::Result<()>) -> anyhow::Result<()> {
     match written.and_then(|()| io::stdout().flush()) {
         // The reader of a pipe, such as `head`, may close it early.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(format!("cannot write to standard output: {error}"))
+            bail!("cannot write to standard output: {error}")
         }
         Ok(()) | Err(_) => Ok(()),
     }

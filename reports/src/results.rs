@@ -11,6 +11,7 @@
 use crate::output;
 use crate::rundir::{Error, Outcome, without_position};
 use crate::search::TrialRecord;
+use anyhow::bail;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -230,17 +231,17 @@ impl Sweep {
             && (others.start - own.start).is_multiple_of(self.shard.1)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> anyhow::Result<()> {
         let (shard, shards) = self.shard;
         if self.version != VERSION {
-            Err(format!(
+            bail!(
                 "version {} is not supported; this binary reads version {VERSION}",
                 self.version
-            ))
+            )
         } else if shard >= shards || shards > SHARDS_MAX {
-            Err(format!("there is no shard {shard} of {shards}"))
+            bail!("there is no shard {shard} of {shards}")
         } else if self.seeds.end.is_some_and(|end| end < self.seeds.first) {
-            Err("`seeds` ends before it begins".into())
+            bail!("`seeds` ends before it begins")
         } else {
             Ok(())
         }
@@ -294,7 +295,9 @@ impl Results {
         else {
             return Ok(None);
         };
-        sweep.check().map_err(|reason| lines.malformed(&reason))?;
+        sweep
+            .check()
+            .map_err(|error| lines.malformed(&format!("{error:#}")))?;
         Ok(Some(Results { sweep, lines }))
     }
 }

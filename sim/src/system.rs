@@ -6,6 +6,7 @@ use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, EventKind, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
+use anyhow::bail;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::cli::{self, Simulator};
@@ -78,11 +79,11 @@ impl Gamekeeper {
             reports_states: true,
         };
         cli::main::<_, Options, ()>(&simulator, &|options, _| match &options.system {
-            Some(file) => Err(format!(
+            Some(file) => bail!(
                 "{}: --system runs executables; {}",
                 file.display(),
                 advise_sim_exec()
-            )),
+            ),
             None => Ok(Gamekeeper {
                 supervisor: Supervisor::new(),
                 ..self.clone()
@@ -213,12 +214,9 @@ impl System for Gamekeeper {
         scenario::params(scenario)
     }
 
-    fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
+    fn check_file(&self, file: &ScenarioFile) -> anyhow::Result<()> {
         if file.has_key("server") || file.has_key("disk_model") {
-            return Err(format!(
-                "this file is for executables; {}",
-                advise_sim_exec()
-            ));
+            bail!("this file is for executables; {}", advise_sim_exec());
         }
         Ok(())
     }
@@ -245,7 +243,7 @@ impl System for Gamekeeper {
         Some(self.supervisor.as_ref()?.second.load(Ordering::Relaxed))
     }
 
-    fn inspect(&self, scenario: &Scenario, inspection: &Inspection) -> Result<Run, String> {
+    fn inspect(&self, scenario: &Scenario, inspection: &Inspection) -> anyhow::Result<Run> {
         let Some(level) = inspection.log else {
             return Ok(self.run(scenario, Keep::Everything));
         };

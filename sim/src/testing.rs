@@ -160,13 +160,13 @@ fn report(system: &Gamekeeper, scenario: &Scenario, run: &Run) -> String {
         name += &format!("-{}", test.replace("::", "-"));
     }
     let saved = save(system, &name, scenario, run);
-    let saved = saved.unwrap_or_else(|error| format!("not saved  {error}"));
+    let saved = saved.unwrap_or_else(|error| format!("not saved  {error:#}"));
     let outcome = run.outcome.print(&replay);
     format!("{}\n{outcome}{saved}", scenario.headline())
 }
 
 /// Writes a run directory, and formats its path and its timeline.
-fn save(system: &Gamekeeper, name: &str, scenario: &Scenario, run: &Run) -> Result<String, String> {
+fn save(system: &Gamekeeper, name: &str, scenario: &Scenario, run: &Run) -> anyhow::Result<String> {
     let dir = rundir::choose_dir(system, Path::new(cli::RUNS), name, scenario);
     rundir::write(system, &dir, scenario, run)?;
     rundir::explain(system, &dir, run)?;

@@ -26,6 +26,7 @@ use crate::console::print_error;
 use crate::history_file::HistoryFile;
 use crate::hosts::{self, Host};
 use crate::stop::until_stopped;
+use anyhow::{Context as _, bail};
 use gamekeeper_checker::history::{Start, World};
 use gamekeeper_tokio::TokioRuntime;
 use relay::relay;
@@ -58,19 +59,17 @@ impl Proxy {
     /// # Errors
     ///
     /// An address cannot be used, the file cannot be written, or the tree cannot be read.
-    pub async fn open(arguments: &ProxyArguments) -> Result<Proxy, String> {
+    pub async fn open(arguments: &ProxyArguments) -> anyhow::Result<Proxy> {
         let mut routes = Vec::new();
         for route in &arguments.listen {
             let Some((listen_addr, server)) = route.split_once('=') else {
-                return Err(format!(
-                    "--listen: {route:?} is not ADDRESS=HOST:PORT, as in 127.0.0.1:3181=h1:2181"
-                ));
+                bail!("--listen: {route:?} is not ADDRESS=HOST:PORT, as in 127.0.0.1:3181=h1:2181");
             };
             let listen_addr = Host::parse(listen_addr)?.resolve_one_family().await?[0];
             let server = Host::parse(server)?;
             let listener = TcpListener::bind(listen_addr).await;
-            let listener = listener
-                .map_err(|error| format!("--listen: cannot listen on {listen_addr}: {error}"))?;
+            let listener =
+                listener.with_context(|| format!("--listen: cannot listen on {listen_addr}"))?;
             routes.push((listener, server));
         }
         HistoryFile::check_writable(&arguments.out)?;
@@ -96,7 +95,7 @@ impl Proxy {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         for (id, (listener, server)) in (1..).zip(routes) {
             let listen_addr = listener.local_addr();
-            let listen_addr = listen_addr.map_err(|error| format!("--listen: {error}"))?;
+            let listen_addr = listen_addr.context("--listen")?;
             proxy.addrs.push(listen_addr);
             let registry = proxy.registry.clone();
             let accepting = accept(listener, server, id, registry, permits.clone());
@@ -108,7 +107,7 @@ impl Proxy {
                 tokio::time::sleep(WRITE_EVERY).await;
                 if let Err(error) = registry.flush() {
                     // The proxy stops recording, but keeps forwarding connections.
-                    print_error(&format!("zkcli: {error}; recording has stopped"));
+                    print_error(&format!("zkcli: {error:#}; recording has stopped"));
                     return;
                 }
             }
@@ -121,7 +120,7 @@ impl Proxy {
     /// # Errors
     ///
     /// The history could not be written completely.
-    pub async fn close(mut self) -> Result<ProxySummary, String> {
+    pub async fn close(mut self) -> anyhow::Result<ProxySummary> {
         let summary = self.registry.finish();
         self.tasks.shutdown().await;
         summary
@@ -159,7 +158,7 @@ async fn accept(
 /// # Errors
 ///
 /// As [`Proxy::open`] and [`Proxy::close`].
-pub async fn run(arguments: ProxyArguments) -> Result<ProxySummary, String> {
+pub async fn run(arguments: ProxyArguments) -> anyhow::Result<ProxySummary> {
     let proxy = Proxy::open(&arguments).await?;
     for (listen_addr, route) in proxy.addrs.iter().zip(&arguments.listen) {
         let server = route.split_once('=').map_or("", |(_, server)| server);

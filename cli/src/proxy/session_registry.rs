@@ -152,7 +152,7 @@ impl SessionRegistry {
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn flush(&self) -> Result<(), String> {
+    pub fn flush(&self) -> anyhow::Result<()> {
         self.lock().file.as_mut().map_or(Ok(()), HistoryFile::flush)
     }
 
@@ -161,7 +161,7 @@ impl SessionRegistry {
     /// # Errors
     ///
     /// The history could not be written completely.
-    pub fn finish(&self) -> Result<ProxySummary, String> {
+    pub fn finish(&self) -> anyhow::Result<ProxySummary> {
         let mut inner = self.lock();
         if let Some(file) = inner.file.take() {
             inner.summary.records = file.finish()?;

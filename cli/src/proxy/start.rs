@@ -4,6 +4,7 @@
 //! All nodes must be read at the same zxid. If the tree changes during an attempt, it is read
 //! again. If every attempt fails, other clients are evidently using the cluster.
 
+use anyhow::{Context as _, anyhow};
 use gamekeeper_checker::history::{ServerDeletion, Start, StartNode, Value};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
 use gamekeeper_protocol::path::ZOOKEEPER;
@@ -48,13 +49,13 @@ fn failure(path: &str, error: ClientError) -> ReadFailure {
 /// # Errors
 ///
 /// The file cannot be read, or has an invalid line.
-pub(super) fn credentials(file: &Path) -> Result<Vec<String>, String> {
-    let error_at = |what: String| format!("--auth-file: {}: {what}", file.display());
-    let text = std::fs::read_to_string(file).map_err(|error| error_at(error.to_string()))?;
+pub(super) fn credentials(file: &Path) -> anyhow::Result<Vec<String>> {
+    let name = || format!("--auth-file: {}", file.display());
+    let text = std::fs::read_to_string(file).with_context(name)?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     // The message must not contain the line, which is a secret.
     match lines.iter().position(|line| !line.contains(':')) {
-        Some(index) => Err(error_at(format!("line {} is not USER:PASSWORD", index + 1))),
+        Some(index) => Err(anyhow!("line {} is not USER:PASSWORD", index + 1).context(name())),
         None => Ok(lines),
     }
 }
@@ -68,9 +69,9 @@ pub(super) async fn read_tree(
     rt: &TokioRuntime,
     servers: &[SocketAddr],
     credentials: &[String],
-) -> Result<Start, String> {
+) -> anyhow::Result<Start> {
     let cannot = |reason: &str| {
-        format!(
+        anyhow!(
             "--exclusive: cannot read the tree: {reason}; omit --exclusive if other clients may write"
         )
     };

@@ -41,7 +41,8 @@ impl Session {
     ///
     /// The connect string or the TLS settings are invalid.
     pub fn open(options: &ShellOptions, print: Print) -> Result<Session, Failure> {
-        let connect = ConnectString::parse(&options.server).map_err(Failure::Usage)?;
+        let connect = ConnectString::parse(&options.server)
+            .map_err(|error| Failure::Usage(format!("{error:#}")))?;
         let file = options.client_configuration.as_deref();
         let tls = file
             .map_or(Ok(None), Tls::load_client)

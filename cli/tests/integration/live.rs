@@ -134,7 +134,10 @@ async fn missing_chroot_is_named() {
     let error = record::run(arguments)
         .await
         .expect_err("the chroot does not exist");
-    assert_eq!(error, "--chroot: \"/not/there\" does not exist");
+    assert_eq!(
+        format!("{error:#}"),
+        "--chroot: \"/not/there\" does not exist"
+    );
 }
 
 /// With `--auth-file`, the proxy can read nodes that are restricted to their owner.
@@ -151,14 +154,14 @@ async fn protected_nodes_are_read_with_credentials() {
     made.await.expect("a node");
     let file = dir.path().join("credentials");
     let mut arguments = proxying(&cluster.clients()[..1], &dir.path().join("proxy"));
-    let error = Proxy::open(&arguments).await.unwrap_err();
+    let error = format!("{:#}", Proxy::open(&arguments).await.unwrap_err());
     assert!(
         error.contains("NoAuth at /secret (use --auth-file"),
         "{error}"
     );
     std::fs::write(&file, "ann\n").unwrap();
     arguments.auth_file = Some(file.clone());
-    let error = Proxy::open(&arguments).await.unwrap_err();
+    let error = format!("{:#}", Proxy::open(&arguments).await.unwrap_err());
     assert!(error.ends_with("line 1 is not USER:PASSWORD"), "{error}");
     std::fs::write(&file, "ann:owl\n").unwrap();
     let proxy = Proxy::open(&arguments)

@@ -19,7 +19,7 @@ pub fn search<S: System>(
     options: &SweepOptions,
     seed: u64,
     trials: impl Iterator<Item = Trial<S::Settings>> + Send,
-) -> Result<SweepSummary, String> {
+) -> anyhow::Result<SweepSummary> {
     let (shard, shards) = options.shard;
     let own = trials.filter(|it| it.run.is_some() || it.record.number % shards == shard);
     run_jobs(

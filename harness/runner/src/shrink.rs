@@ -14,6 +14,7 @@ use crate::System;
 use crate::build_info;
 use crate::plan::{Fault, Trigger};
 use crate::scenario::{Scenario, ScenarioFile};
+use anyhow::bail;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
     Check, Identity, Outcome, PlanWaits, TriggerOutcome, Verdict, counted, seconds,
@@ -108,7 +109,7 @@ pub fn shrink<S: System>(
     limit: Limit,
     mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Outcome,
     on_progress: impl FnMut(&Shrunk<S::Settings>),
-) -> Result<Shrunk<S::Settings>, String> {
+) -> anyhow::Result<Shrunk<S::Settings>> {
     let outcome = run_scenario(scenario);
     let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
     shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
@@ -129,16 +130,14 @@ pub(crate) fn shrink_by<S: System>(
     mut run_scenario: impl FnMut(&Scenario<S::Settings>) -> Option<Outcome>,
     mut on_progress: impl FnMut(&Shrunk<S::Settings>),
     steps: impl FnOnce(&mut Shrinker<'_, S>),
-) -> Result<Shrunk<S::Settings>, String> {
+) -> anyhow::Result<Shrunk<S::Settings>> {
     // Every scenario that is smaller than a vacuous one is vacuous too.
     let failure = outcome.identity().filter(|it| it.check != Check::Vacuous);
     let verdict = outcome.verdict.clone();
     let Some(failure) = failure else {
         let seed = scenario.seed;
         let verdict = verdict.name();
-        return Err(format!(
-            "seed {seed} is {verdict}: only an invalid or unknown run can be shrunk"
-        ));
+        bail!("seed {seed} is {verdict}: only an invalid or unknown run can be shrunk");
     };
     let size = Size::of(system, scenario, outcome);
     let mut shrinker = Shrinker {

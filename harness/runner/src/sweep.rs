@@ -9,6 +9,7 @@ use crate::rundir::{self, REVISION};
 use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, quoted, replay_line};
 use crate::search::Trial;
 use crate::{Keep, Run, System};
+use anyhow::Context as _;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::results::{ResultsWriter, Seeds, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Identity, Outcome, Symptom, Verdict};
@@ -70,7 +71,7 @@ pub struct SweepOptions {
 }
 
 /// Runs every scenario with every seed of the shard.
-pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummary, String> {
+pub fn sweep(system: &impl System, options: &SweepOptions) -> anyhow::Result<SweepSummary> {
     let jobs = runs(options).map(|(seed, named)| Job::Seed(seed, named));
     run_jobs(system, options, None, jobs)
 }
@@ -110,7 +111,7 @@ pub(crate) fn run_jobs<'a, S: System>(
     options: &SweepOptions,
     search_seed: Option<u64>,
     jobs: impl Iterator<Item = Job<'a, S::Settings>> + Send,
-) -> Result<SweepSummary, String> {
+) -> anyhow::Result<SweepSummary> {
     let shard = options.shard;
     let mut sweep = Sweep::new(options.command.clone(), &REVISION, options.seeds, shard);
     sweep.search = search_seed;
@@ -156,8 +157,7 @@ pub(crate) fn run_jobs<'a, S: System>(
         .map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
     let todo = Mutex::new(jobs);
     let exits = Arc::new(AtomicBool::new(false));
-    let interrupted =
-        interruption(&exits).map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let interrupted = interruption(&exits).context("cannot install signal handlers")?;
     let has_time_ended =
         || lock(&results).has_spent_budget() || deadline.is_some_and(|at| Instant::now() >= at);
     let is_aborted = || interrupted.load(Ordering::Relaxed) || lock(&results).is_stopped;
@@ -186,7 +186,7 @@ pub(crate) fn run_jobs<'a, S: System>(
         let workers: Vec<_> = std::iter::repeat_n(alive, options.jobs)
             .map(|alive| {
                 scope.spawn(|| {
-                    let done: Result<(), String> = work();
+                    let done: anyhow::Result<()> = work();
                     lock(&results).is_stopped |= done.is_err();
                     drop(alive);
                     done
@@ -407,7 +407,7 @@ fn run_one<S: System>(
     results: &Mutex<SweepResults>,
     control: &Control,
     bar: &ProgressBar,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let number = job.number();
     let label = job.label();
     let named = job.scenario_file();
@@ -590,13 +590,13 @@ fn scenario_of<S: System>(
     options: &SweepOptions,
     named: Option<&Named>,
     seed: u64,
-) -> Result<Scenario<S::Settings>, String> {
+) -> anyhow::Result<Scenario<S::Settings>> {
     let Some((name, file)) = named else {
         let intensity = options.intensity_permille.unwrap_or(INTENSITY_NORMAL);
         return Ok(system.generate(seed, intensity));
     };
     let scenario = file.resolve(system, Some(seed), options.intensity_permille);
-    scenario.map_err(|error| format!("{name}: {error}"))
+    scenario.with_context(|| name.clone())
 }
 
 /// Creates the bar for the runs that follow the `resumed` ones. Their number is not known in advance

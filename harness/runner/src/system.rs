@@ -120,7 +120,7 @@ pub trait System: Sync + Sized {
     }
 
     /// Rejects a file that is meant for another simulator, with the remedy.
-    fn check_file(&self, _file: &ScenarioFile) -> Result<(), String> {
+    fn check_file(&self, _file: &ScenarioFile) -> anyhow::Result<()> {
         Ok(())
     }
 
@@ -137,7 +137,7 @@ pub trait System: Sync + Sized {
         &self,
         scenario: &Scenario<Self::Settings>,
         _inspection: &Self::Inspection,
-    ) -> Result<Run, String> {
+    ) -> anyhow::Result<Run> {
         Ok(self.run(scenario, Keep::Everything))
     }
 

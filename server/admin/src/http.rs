@@ -378,7 +378,10 @@ impl Admin {
             let taken = runtime.block_on(data::snapshot(&cfg, store));
             let response = match &taken {
                 Ok(taken) => Ok(snapshot_response(taken, is_ready, body)),
-                Err(error) => Err(text(StatusCode::INTERNAL_SERVER_ERROR, error)),
+                Err(error) => Err(text(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    &format!("{error:#}"),
+                )),
             };
             if respond.send(response).is_ok()
                 && let Ok(taken) = taken

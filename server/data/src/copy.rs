@@ -3,6 +3,7 @@
 
 use super::store::{self, ServerData};
 use super::{ReadOptions, at, own_dir};
+use anyhow::bail;
 use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::disk::CORRUPT_PREFIX;
@@ -84,7 +85,7 @@ impl StoreDirs {
     }
 
     /// Fails if a directory exists but cannot be listed.
-    pub fn check_readable(&self) -> Result<(), String> {
+    pub fn check_readable(&self) -> anyhow::Result<()> {
         self.dirs().try_for_each(|dir| match dir.read_dir() {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 let remedy =
@@ -121,7 +122,7 @@ impl StoreDirs {
 
     /// Rejects the file formats of another release. Call this before any check that
     /// could take the files for corrupt or misplaced.
-    pub fn check_formats(&self) -> Result<(), String> {
+    pub fn check_formats(&self) -> anyhow::Result<()> {
         for (name, path) in &self.files() {
             check_format(name, &read_start(path, HEADERS_BYTES_MAX))
                 .map_err(|error| at(path.parent().unwrap_or(&self.dir), explain_format(error)))?;
@@ -136,7 +137,7 @@ impl StoreDirs {
         within: &Path,
         prefix: &str,
         options: ReadOptions,
-    ) -> Result<ServerData, String> {
+    ) -> anyhow::Result<ServerData> {
         self.check_formats()?;
         let dir = &self.dir;
         match TokioDisk::check_log(dir, self.log_dir.as_deref()) {
@@ -170,10 +171,7 @@ impl StoreDirs {
                 Some(_) => "choose a later point",
                 None => "use a server that has joined its ensemble",
             };
-            return Err(format!(
-                "{} contains no transactions: {hint}",
-                dir.display()
-            ));
+            bail!("{} contains no transactions: {hint}", dir.display());
         }
         // Reject an import that has never joined an ensemble, because it can look more recent than
         // it is. Its epoch comes from the clock, so it can have a higher zxid than the data of a
@@ -300,7 +298,7 @@ impl StoreDirs {
     }
 
     /// The headers of all transactions in the log segments, including truncated transactions.
-    fn read_headers(&self) -> Result<Vec<TxnHeader>, String> {
+    fn read_headers(&self) -> anyhow::Result<Vec<TxnHeader>> {
         let mut headers = Vec::new();
         for (name, path) in self.files() {
             if !name.starts_with("log.") {
@@ -316,7 +314,7 @@ impl StoreDirs {
     }
 
     /// Makes recovery start from a snapshot that has no transaction after `bound`.
-    fn remove_snapshots_after(&self, bound: Zxid) -> Result<(), String> {
+    fn remove_snapshots_after(&self, bound: Zxid) -> anyhow::Result<()> {
         let mut oldest_removed = None;
         for (name, path) in self.files() {
             let hex = name
@@ -329,10 +327,10 @@ impl StoreDirs {
             }
         }
         match (self.check_complete(), oldest_removed) {
-            (Err(MissingFile::Predecessor(_)), Some(oldest)) => Err(format!(
+            (Err(MissingFile::Predecessor(_)), Some(oldest)) => bail!(
                 "cannot restore zxid {bound}, because the oldest usable snapshot has zxid {oldest}: choose a later \
                  point, or use another server's data or an older backup"
-            )),
+            ),
             // Recovery reports other missing files.
             _ => Ok(()),
         }

@@ -1,6 +1,7 @@
 //! `gamekeeper dump`: prints a Gamekeeper or Apache ZooKeeper log or snapshot as JSON lines.
 
 use super::zookeeper::{self, Snapshot};
+use crate::at;
 use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::base::text::escape;
@@ -16,27 +17,26 @@ use std::io::{self, Write};
 use std::path::Path;
 
 /// Writes one line for each transaction, or for each session and node.
-pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
-    let at = |error: String| format!("{}: {error}", path.display());
+pub fn dump(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let bytes = fs::read(path).map_err(|error| at(error.to_string()))?;
+    let bytes = fs::read(path).map_err(|error| at(path, error))?;
     let own = read_file(&name, &Bytes::from(bytes));
     let lines: Vec<String> = match own {
         Some(FileContent::Log(entries)) => {
             let txns = entries.iter().map(|entry| txn::decode(&entry.payload));
             let lines = txns.map(|txn| txn.map(|(header, txn)| txn_line(&header, &txn)));
             let lines: Result<_, _> = lines.collect();
-            lines.map_err(|error| at(error.to_string()))?
+            lines.map_err(|error| at(path, error))?
         }
         Some(FileContent::Snapshot(body)) => {
-            let database = Database::load(&body).map_err(|error| at(error.to_string()))?;
+            let database = Database::load(&body).map_err(|error| at(path, error))?;
             let sessions = database.sessions().iter().map(session_line);
             let nodes = database.tree().nodes().into_iter();
             let nodes = nodes.map(|n| node_line(n.path(), n.data(), n.acl(), n.stored()));
             sessions.chain(nodes).collect()
         }
         None if name.starts_with("snapshot") => {
-            let snapshot = Snapshot::read(path).map_err(at)?;
+            let snapshot = Snapshot::read(path).map_err(|error| at(path, error))?;
             let sessions = snapshot.sessions.iter().map(session_line);
             let mut nodes: Vec<_> = snapshot.nodes().collect();
             nodes.sort_by_key(|(path, _)| *path);
@@ -46,9 +46,9 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
             sessions.chain(nodes).collect()
         }
         None => {
-            let log = zookeeper::read_log(path).map_err(at)?;
+            let log = zookeeper::read_log(path).map_err(|error| at(path, error))?;
             if let Some(error) = log.corruption {
-                return Err(at(error));
+                return Err(at(path, error));
             }
             log.txns
                 .iter()
@@ -60,7 +60,7 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
         match writeln!(out, "{line}") {
             // A reader such as `head` may close the pipe early.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            done => done.map_err(|error| error.to_string())?,
+            done => done?,
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use super::copy::{StoreDirs, TempDir};
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
+use anyhow::bail;
 use bytes::Bytes;
 use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Zxid;
@@ -33,7 +34,7 @@ pub async fn export(
     to: &Path,
     options: ReadOptions,
     check_quorum: impl AsyncFnOnce(&ZooCfg) -> Result<(), String>,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     require_data(cfg)?;
     if to == cfg.data_dir {
         become_owner(cfg)?;
@@ -42,7 +43,7 @@ pub async fn export(
     create_dir_durably(to).map_err(|error| at(to, error))?;
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
         let hint = "move it away, or choose another directory with --to";
-        return Err(format!("{} is not empty: {hint}", dir.display()));
+        bail!("{} is not empty: {hint}", dir.display());
     }
     check_exclusive(to)?;
     // Query the server first, so that the copy is at least as recent as its response.
@@ -184,18 +185,18 @@ pub fn describe_staleness(time_ms: i64) -> String {
 }
 
 /// Rejects a directory in which another user could replace the exported files.
-pub fn check_exclusive(dir: &Path) -> Result<(), String> {
+pub fn check_exclusive(dir: &Path) -> anyhow::Result<()> {
     let hint = "choose a directory that you own with --to";
     for found in [dir.symlink_metadata(), dir.metadata()] {
         let found = found.map_err(|error| at(dir, error))?;
         let shown = dir.display();
         if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
-            return Err(format!("{shown} belongs to another user: {hint}"));
+            bail!("{shown} belongs to another user: {hint}");
         }
         // A world-writable directory is safe with the sticky bit, as on /tmp: users can rename only
         // their own files.
         if found.is_dir() && found.mode() & 0o1002 == 0o002 {
-            return Err(format!("other users can rename files in {shown}: {hint}"));
+            bail!("other users can rename files in {shown}: {hint}");
         }
     }
     Ok(())
@@ -238,7 +239,7 @@ impl Download {
 }
 
 /// Takes a snapshot. The server may be running.
-pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, String> {
+pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> anyhow::Result<Download> {
     // Remove copies left behind by a killed process.
     for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
         let name = left.file_name();

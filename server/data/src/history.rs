@@ -4,6 +4,7 @@
 use super::replay::State;
 use super::zookeeper::{self, Log, LoggedTxn, Snapshot};
 use super::{ReadOptions, at};
+use anyhow::{anyhow, ensure};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::replication::zab::status::Checksums;
 use gamekeeper_core::service::database::Database;
@@ -40,7 +41,7 @@ pub struct Replayed<'a> {
 }
 
 impl History {
-    pub fn read(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<History, String> {
+    pub fn read(dir: &Path, log_dir: &Path, options: ReadOptions) -> anyhow::Result<History> {
         let files = |dir, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
         let snapshots = files(dir, "snapshot")?;
         let logs = files(log_dir, "log")?;
@@ -57,7 +58,7 @@ impl History {
         let found = choose_snapshot(&snapshots, bound, &mut unreadable);
         let Some((start, snapshot)) = found.or_else(|| empty_start(&logs)) else {
             let errors = unreadable.into_iter().map(|(_, error)| error);
-            let errors = errors.reduce(|all, error| format!("{all}\n{error}"));
+            let errors = errors.reduce(|all, error| anyhow!("{all:#}\n{error:#}"));
             return Err(errors.unwrap_or_else(|| match bound {
                 Some(zxid) => {
                     let hint = "choose a later point, or use an older backup";
@@ -91,16 +92,16 @@ impl History {
                 let error = unreadable.iter().find(|(other, _)| other == zxid);
                 let error = error.map_or_else(
                     || at(path, "it may contain changes after the requested point"),
-                    |(_, error)| error.clone(),
+                    |(_, error)| anyhow!("{error:#}"),
                 );
-                history.report_loss(format!(
-                    "{error}, and the logs do not contain its zxid {zxid}: leave this snapshot in place, because \
+                history.report_loss(anyhow!(
+                    "{error:#}, and the logs do not contain its zxid {zxid}: leave this snapshot in place, because \
                      it shows that the logs may have a gap. Import the data of another server"
                 ))?;
             }
         }
         for (_, error) in unreadable {
-            warn!(%error, "skipped an unreadable snapshot");
+            warn!(error = %format_args!("{error:#}"), "skipped an unreadable snapshot");
         }
         if let Some(until) = options.until {
             until.check_reached(seen)?;
@@ -137,15 +138,14 @@ impl History {
     }
 
     /// Fails with `error`, unless the operator has accepted the loss.
-    pub fn report_loss(&self, error: String) -> Result<(), String> {
-        if !self.accept_loss {
-            return Err(format!(
-                "{error}, or accept the loss with `gamekeeper import --accept-loss`. If you use other data or accept \
+    pub fn report_loss(&self, error: anyhow::Error) -> anyhow::Result<()> {
+        ensure!(
+            self.accept_loss,
+            "{error:#}, or accept the loss with `gamekeeper import --accept-loss`. If you use other data or accept \
                  the loss, import the same files on every server: see \"Accepting a loss\" in \
                  docs/operating/stalled-migration.md"
-            ));
-        }
-        warn!(%error, "importing incomplete data");
+        );
+        warn!(error = %format_args!("{error:#}"), "importing incomplete data");
         self.is_incomplete.set(true);
         Ok(())
     }
@@ -161,7 +161,7 @@ impl History {
 
     /// Adds the transactions after the snapshot, up to `bound`. Returns the last zxid that was
     /// read.
-    fn read_logs(&mut self, logs: &Files, bound: Option<Zxid>) -> Result<Zxid, String> {
+    fn read_logs(&mut self, logs: &Files, bound: Option<Zxid>) -> anyhow::Result<Zxid> {
         // Replay starts with the log file that should hold the first transaction after the
         // snapshot.
         let next = Zxid(self.start.0.saturating_add(1));
@@ -216,10 +216,10 @@ impl History {
     }
 
     /// Checks that the log does not skip `end`, the last transaction in a fuzzy snapshot.
-    fn check_logged(&self, end: Zxid) -> Result<(), String> {
+    fn check_logged(&self, end: Zxid) -> anyhow::Result<()> {
         let is_passed = self.start < end && end < self.last() && end.counter() > 0;
         if is_passed && !self.txns.iter().any(|txn| txn.header.zxid == end) {
-            return self.report_loss(format!(
+            return self.report_loss(anyhow!(
                 "the snapshot contains zxid {end}, but the log skips that transaction: {RESTORE_LOG}"
             ));
         }
@@ -267,7 +267,7 @@ impl History {
     /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
     /// because some ZooKeeper bugs cause a permanent mismatch. A mismatch is an error if it first
     /// appears at a point where a log file may be missing.
-    pub fn replay(&self) -> Result<Replayed<'_>, String> {
+    pub fn replay(&self) -> anyhow::Result<Replayed<'_>> {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
         let end = snapshot_end(&self.snapshot, &state);
         self.check_logged(end)?;
@@ -310,7 +310,7 @@ impl History {
                 .take()
                 .filter(|_| is_verified == Some(true) && !is_equal)
             {
-                self.report_loss(format!(
+                self.report_loss(anyhow!(
                     "ZooKeeper's digests stop matching the data, so transactions before zxid {zxid} are probably \
                      missing: {RESTORE_LOG}"
                 ))?;
@@ -323,7 +323,7 @@ impl History {
         let newest = snapshot_end(&self.snapshot, &state);
         if newest > last {
             let hint = "specify the newest dataLogDir with --from-logs, or import the data of another server";
-            self.report_loss(format!(
+            self.report_loss(anyhow!(
                 "the log ends at zxid {last}, but must reach {newest}: {hint}"
             ))?;
         } else if is_verified == Some(false) {
@@ -355,7 +355,7 @@ pub fn snapshot_end(snapshot: &Snapshot, state: &State<'_>) -> Zxid {
 fn choose_snapshot(
     snapshots: &Files,
     bound: Option<Zxid>,
-    unreadable: &mut Vec<(Zxid, String)>,
+    unreadable: &mut Vec<(Zxid, anyhow::Error)>,
 ) -> Option<(Zxid, Snapshot)> {
     let is_early = |zxid: Zxid| bound.is_none_or(|bound| zxid <= bound);
     let candidates = snapshots.iter().rev().filter(|(zxid, _)| is_early(*zxid));
@@ -388,7 +388,7 @@ fn empty_start(logs: &Files) -> Option<(Zxid, Snapshot)> {
     })
 }
 
-fn read_log(named: Zxid, path: &Path) -> Result<Log, String> {
+fn read_log(named: Zxid, path: &Path) -> anyhow::Result<Log> {
     let log = zookeeper::read_log(path).map_err(|error| at(path, error))?;
     match log.txns.first().map(|txn| txn.header.zxid) {
         Some(zxid) if zxid != named => Err(at(

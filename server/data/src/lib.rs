@@ -20,6 +20,7 @@ pub use store::ServerData;
 pub use until::Until;
 
 use crate::takeover::origin;
+use anyhow::{anyhow, bail};
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::disk::SnapshotSize;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
@@ -92,12 +93,12 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
 ///
 /// Call this before anything else reads, locks or changes the directories. Other functions could
 /// take such files for corrupt ones, or for an unfinished import that they may delete.
-pub fn check_formats(cfg: &ZooCfg) -> Result<(), String> {
+pub fn check_formats(cfg: &ZooCfg) -> anyhow::Result<()> {
     StoreDirs::of(cfg).check_formats()
 }
 
 /// Checks that every file that recovery needs is present. Changes nothing.
-pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
+pub fn check_files(cfg: &ZooCfg) -> anyhow::Result<()> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if TokioDisk::has_incomplete_import(&dir) {
@@ -127,7 +128,7 @@ pub fn may_replace_log(cfg: &ZooCfg) -> bool {
         && dirs.check_complete() == Err(MissingFile::ReplaceableLog)
 }
 
-fn require_data(cfg: &ZooCfg) -> Result<(), String> {
+fn require_data(cfg: &ZooCfg) -> anyhow::Result<()> {
     StoreDirs::of(cfg).check_readable()?;
     let dir = own_dir(&cfg.data_dir);
     if TokioDisk::has_incomplete_import(&dir) {
@@ -139,12 +140,12 @@ fn require_data(cfg: &ZooCfg) -> Result<(), String> {
     if has_data(cfg) {
         return Ok(());
     }
-    Err(format!("{} contains no data", dir.display()))
+    bail!("{} contains no data", dir.display())
 }
 
 /// Switches to the owner of the data directory if the process runs as root. Otherwise the service,
 /// which runs as that owner, could not open the files that this process creates.
-pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
+pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
     let own = own_dir(&cfg.data_dir).metadata();
     let Ok(dir) = own.or_else(|_| cfg.data_dir.metadata()) else {
         return Ok(());
@@ -177,7 +178,7 @@ pub async fn import(
     from_logs: &Path,
     purpose: Purpose,
     options: ReadOptions,
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
@@ -187,7 +188,7 @@ pub async fn import(
                 dir.display()
             )
         });
-        return Err(Vec::from_iter(occupied).join("; "));
+        bail!(Vec::from_iter(occupied).join("; "));
     }
     let Imported {
         mut database,
@@ -210,7 +211,7 @@ pub async fn import(
     let is_requested = matches!(purpose, Purpose::Manual { ends_sessions } if ends_sessions);
     if is_requested || options.may_lose_writes() {
         if let Err(error) = check_sessions(&database) {
-            warn!(%error, "delete the ephemeral nodes of server 255's sessions by hand");
+            warn!(error = %format_args!("{error:#}"), "delete the ephemeral nodes of server 255's sessions by hand");
         }
         close_sessions(&mut database, 0);
     }
@@ -221,7 +222,9 @@ pub async fn import(
         // Fail a takeover now, while it can still be undone. By the time the server rejects writes,
         // an undo is no longer possible.
         Err(error) if purpose == Purpose::Takeover => return Err(error),
-        Err(error) => warn!(%error, "this server may reject writes or be unable to join"),
+        Err(error) => {
+            warn!(error = %format_args!("{error:#}"), "this server may reject writes or be unable to join")
+        }
         Ok(()) => {}
     }
     become_owner(cfg)?;
@@ -238,7 +241,7 @@ pub async fn import(
     )
     .await;
     written.map_err(|error| {
-        format!("{error}. The import failed; fix the cause and repeat the command")
+        anyhow!("{error:#}. The import failed; fix the cause and repeat the command")
     })?;
     let to = dir.display();
     let time = time_ms.map_or_else(|| "time unknown".into(), until::format_time);
@@ -253,7 +256,7 @@ fn has_other_voter(cfg: &ZooCfg) -> bool {
 }
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
-pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
+pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> anyhow::Result<usize> {
     let Imported { database, .. } =
         read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
     check_sessions(&database)?;
@@ -291,19 +294,19 @@ pub fn has_log_within(log_dir: &Path, zxid: Zxid) -> bool {
 }
 
 /// Rejects a session whose id is also a valid encoding of a TTL.
-fn check_sessions(database: &Database) -> Result<(), String> {
+fn check_sessions(database: &Database) -> anyhow::Result<()> {
     let is_ambiguous = |(id, _): &(SessionId, _)| Owner::of_stored(id.0) != Owner::Session(*id);
     match database.sessions().iter().find(is_ambiguous) {
-        Some((session, _)) => Err(format!(
+        Some((session, _)) => bail!(
             "the ephemeral nodes of session {session} look like TTL nodes, because ZooKeeper server 255 created that \
              session: give that server another id and restart its clients, or import with --end-sessions"
-        )),
+        ),
         None => Ok(()),
     }
 }
 
 /// Checks that the disks have space for an import of `database` and for the disk reserve.
-fn check_space(cfg: &ZooCfg, database: &Database) -> Result<(), String> {
+fn check_space(cfg: &ZooCfg, database: &Database) -> anyhow::Result<()> {
     let log = cfg.log_dir.iter().map(|dir| (dir, SnapshotSize::default()));
     for (dir, size) in log.chain([(&cfg.data_dir, database.snapshot_size())]) {
         let own = own_dir(dir);
@@ -335,7 +338,7 @@ pub async fn replace(
     config: StoreConfig,
     database: Database,
     record: EpochRecord,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     let disk = TokioDisk::open(&dir, log_dir.as_deref());
@@ -346,7 +349,7 @@ pub async fn replace(
 pub async fn read_stopped(
     cfg: &ZooCfg,
     config: StoreConfig,
-) -> Result<(DirectoryLock, ServerData), String> {
+) -> anyhow::Result<(DirectoryLock, ServerData)> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     require_data(cfg)?;
@@ -368,8 +371,10 @@ pub async fn read_stopped(
     Ok((lock, data))
 }
 
-fn at(path: &Path, error: impl Display) -> String {
-    format!("{}: {error}", path.display())
+/// Prefixes `error` with `path`. Unlike `context`, this omits the source of a typed error, because
+/// the messages of `gamekeeper_core` already include theirs.
+fn at(path: &Path, error: impl Display) -> anyhow::Error {
+    anyhow!("{}: {error:#}", path.display())
 }
 
 /// Returns `dir` if it holds Apache ZooKeeper's files itself, and otherwise its `version-2`.
@@ -384,7 +389,7 @@ fn apache_dir(dir: &Path) -> PathBuf {
 }
 
 /// Returns the directories of a Gamekeeper server, if `from` holds its files.
-fn find_store(from: &Path, from_logs: &Path) -> Result<Option<StoreDirs>, String> {
+fn find_store(from: &Path, from_logs: &Path) -> anyhow::Result<Option<StoreDirs>> {
     let has_epochs = |dir: &Path| {
         ["epoch.a", "epoch.b"]
             .iter()
@@ -398,9 +403,9 @@ fn find_store(from: &Path, from_logs: &Path) -> Result<Option<StoreDirs>, String
     if apache.exists() {
         let own = dir.display();
         let apache = apache.display();
-        return Err(format!(
+        bail!(
             "both {own} and {apache} contain data, and one may be outdated: specify one of them with --from"
-        ));
+        );
     }
     let logs = Some(own_dir(from_logs)).filter(|logs| logs.is_dir());
     let logs = logs.unwrap_or_else(|| from_logs.into());
@@ -419,7 +424,7 @@ async fn read_store(
     config: StoreConfig,
     dirs: &StoreDirs,
     options: ReadOptions,
-) -> Result<Imported, String> {
+) -> anyhow::Result<Imported> {
     let within = match export::check_exclusive(&cfg.data_dir) {
         Ok(()) => cfg.data_dir.clone(),
         Err(_) => std::env::temp_dir(),
@@ -438,7 +443,7 @@ async fn read_store(
     })
 }
 
-fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
+fn read_single(file: &Path, options: ReadOptions) -> anyhow::Result<Imported> {
     if options.until.is_some() {
         let hint = "specify a directory with --from";
         return Err(at(file, format!("--until needs a transaction log: {hint}")));
@@ -467,7 +472,7 @@ fn read_apache(
     log_dir: &Path,
     options: ReadOptions,
     counts_logs: bool,
-) -> Result<Imported, String> {
+) -> anyhow::Result<Imported> {
     let history = History::read(dir, log_dir, options)?;
     let replayed = history.replay();
     let Replayed {
@@ -516,7 +521,7 @@ fn read_apache(
     })
 }
 
-fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
+fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> anyhow::Result<Imported> {
     let nodes = state.end_lost_sessions(last);
     if nodes > 0 {
         warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
@@ -556,13 +561,11 @@ fn epoch_of_import(known: Epoch) -> Epoch {
     now.max(Epoch(known.0.saturating_add(1)))
 }
 
-fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
+fn database_of(state: State<'_>, last: Zxid) -> anyhow::Result<Database> {
     let hint = "import the data of another server";
     if last.epoch().0 > EPOCH_MAX - EPOCHS_AHEAD_MAX {
         let epoch = last.epoch();
-        return Err(format!(
-            "the data needs epoch {epoch}, which leaves no epochs for elections: {hint}"
-        ));
+        bail!("the data needs epoch {epoch}, which leaves no epochs for elections: {hint}");
     }
     let initial = DataTree::new();
     // The new binding shortens the lifetime of the state to that of `initial`.
@@ -589,7 +592,7 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
         }
     }
     if let Some(path) = state.find_missing_acl() {
-        return Err(format!("the ACL of {path:?} is missing: {hint}"));
+        bail!("the ACL of {path:?} is missing: {hint}");
     }
     let nodes = state.nodes();
     let nodes = nodes.map(|(path, node)| ImportedNode {
@@ -599,5 +602,5 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
         stat: node.stat,
     });
     let database = Database::of_nodes(last, nodes, state.sessions.clone());
-    database.map_err(|error| format!("{error}: {hint}"))
+    database.map_err(|error| anyhow!("{error}: {hint}"))
 }

@@ -1,6 +1,7 @@
 //! Reads and writes the data directory of a server that is not running.
 
 use super::{ReadOptions, StoreDirs, Until};
+use anyhow::{Context as _, bail};
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{DiskError, DiskOp, Epoch, Incarnation, Mono, Zxid};
 use gamekeeper_core::committed_log::Entry;
@@ -58,10 +59,10 @@ pub async fn read(
     config: StoreConfig,
     bound: Option<Zxid>,
     options: ReadOptions,
-) -> Result<ServerData, String> {
+) -> anyhow::Result<ServerData> {
     let accept_loss = options.accept_loss;
-    let disk = TokioDisk::open_copy(dir)
-        .map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
+    let disk =
+        TokioDisk::open_copy(dir).with_context(|| format!("cannot use {}", dir.display()))?;
     let (_, recovered) = OpenStore::open(disk, config).await?;
     let start = recovered.snapshot.as_ref().map(|(zxid, _)| *zxid);
     let log_end = recovered.tail.last().map(|entry| entry.zxid).or(start);
@@ -78,10 +79,10 @@ pub async fn read(
             );
         }
         DiskCondition::Corrupt { mark } => {
-            return Err(format!(
+            bail!(
                 "the log is incomplete or corrupt before zxid {mark}. A copy that was made while the server was \
                  running can lack the writes of that time. Use another server's data, or accept the loss with --accept-loss"
-            ));
+            );
         }
     }
     let snapshot = recovered.snapshot.as_ref().map(|(_, body)| &body[..]);
@@ -113,9 +114,10 @@ pub async fn read(
 }
 
 /// Applies the log to the snapshot.
-fn replay(snapshot: Option<&[u8]>, log: &[Entry], accept_loss: bool) -> Result<Database, String> {
+fn replay(snapshot: Option<&[u8]>, log: &[Entry], accept_loss: bool) -> anyhow::Result<Database> {
     let mut database = match snapshot {
-        Some(body) => Database::load(body).map_err(|error| error.to_string())?,
+        // The message already includes its source, which `?` alone would repeat.
+        Some(body) => Database::load(body).map_err(anyhow::Error::msg)?,
         None => Database::new(),
     };
     for (index, Entry { zxid, payload }) in log.iter().enumerate() {
@@ -124,7 +126,7 @@ fn replay(snapshot: Option<&[u8]>, log: &[Entry], accept_loss: bool) -> Result<D
         };
         if !accept_loss {
             let hint = "use another server's data, or stop before it with --accept-loss";
-            return Err(format!("cannot apply transaction {zxid}: {error}: {hint}"));
+            bail!("cannot apply transaction {zxid}: {error}: {hint}");
         }
         let lost = log.len() - index;
         warn!(%zxid, %error, lost, "cannot apply a transaction; it and all later ones are lost");
@@ -142,23 +144,23 @@ pub async fn write(
     config: StoreConfig,
     mut database: Database,
     record: EpochRecord,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let dir = &dirs.dir;
-    let disk = disk.map_err(|error| match &dirs.log_dir {
+    let disk = disk.with_context(|| match &dirs.log_dir {
         Some(log_dir) => format!(
-            "cannot use {} with its log in {}: {error}",
+            "cannot use {} with its log in {}",
             dir.display(),
             log_dir.display()
         ),
-        None => format!("cannot use {}: {error}", dir.display()),
+        None => format!("cannot use {}", dir.display()),
     })?;
     let (mut open, found) = OpenStore::open(disk, config).await?;
     if found.unrepaired && found.epochs.is_sole_voter {
-        return Err(format!(
+        bail!(
             "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
              `gamekeeper import`",
             dir.display()
-        ));
+        );
     }
     open.command(StoreCommand::Repair);
     open.run_until_idle().await?;
@@ -177,10 +179,7 @@ pub async fn write(
     let installed = open.run_until_idle().await?;
     if !installed.contains(&LogEvent::Installed { zxid }.into()) {
         let hint = "check that the disk has enough free space";
-        return Err(format!(
-            "{}: the snapshot was not written: {hint}",
-            dir.display()
-        ));
+        bail!("{}: the snapshot was not written: {hint}", dir.display());
     }
     // Save the epochs last, because they mark an import as complete.
     open.command(StoreCommand::SaveEpochs(record.into()));
@@ -196,7 +195,7 @@ struct OpenStore {
 }
 
 impl OpenStore {
-    async fn open(disk: TokioDisk, config: StoreConfig) -> Result<(OpenStore, Recovered), String> {
+    async fn open(disk: TokioDisk, config: StoreConfig) -> anyhow::Result<(OpenStore, Recovered)> {
         let mut out = StoreOut::default();
         let mut open = OpenStore {
             runtime: TokioRuntime::new(),
@@ -220,7 +219,7 @@ impl OpenStore {
     }
 
     /// Runs until the store has nothing more to do, and returns what it reported.
-    async fn run_until_idle(&mut self) -> Result<Vec<StoreEvent>, String> {
+    async fn run_until_idle(&mut self) -> anyhow::Result<Vec<StoreEvent>> {
         let mut events = Vec::new();
         let mut in_flight = BTreeMap::new();
         let mut full_paths: Vec<PathBuf> = Vec::new();
@@ -231,14 +230,14 @@ impl OpenStore {
             }
             for event in self.out.events.drain(..) {
                 match event {
-                    StoreEvent::Failed { reason } => return Err(reason.to_string()),
+                    StoreEvent::Failed { reason } => bail!("{reason}"),
                     event => events.push(event),
                 }
             }
             let is_full =
                 full_paths.len() >= NO_SPACE_MAX || events.contains(&LogEvent::Full(true).into());
             if is_full && let Some(path) = full_paths.last() {
-                return Err(format!("cannot write {}: the disk is full", path.display()));
+                bail!("cannot write {}: the disk is full", path.display());
             }
             let deadline = self.store.deadline();
             if in_flight.is_empty() && deadline.is_none() {
@@ -312,7 +311,7 @@ mod tests {
         };
         let txns = [create("/before"), bad, create("/after")];
         let log: Vec<Entry> = txns.into_iter().zip(1..).map(entry).collect();
-        let error = replay(None, &log, false).unwrap_err();
+        let error = format!("{:#}", replay(None, &log, false).unwrap_err());
         assert!(error.contains("--accept-loss"), "{error}");
         let database = replay(None, &log, true).unwrap();
         let exists = |path| database.tree().get(path).is_some();

@@ -1,5 +1,6 @@
 //! The point in the log at which a restore stops.
 
+use anyhow::{Context as _, bail};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::txn::TxnHeader;
 use jiff::Timestamp;
@@ -32,8 +33,8 @@ impl Until {
     /// transactions in any order.
     pub fn resolve(
         self,
-        read_log: impl FnOnce() -> Result<Vec<TxnHeader>, String>,
-    ) -> Result<Zxid, String> {
+        read_log: impl FnOnce() -> anyhow::Result<Vec<TxnHeader>>,
+    ) -> anyhow::Result<Zxid> {
         let time = match self {
             Until::Zxid(zxid) => return Ok(zxid),
             Until::Time(time) => time,
@@ -41,11 +42,11 @@ impl Until {
         let mut log = read_log()?;
         log.sort_by_key(|header| header.zxid);
         let Some(oldest) = log.first() else {
-            return Err("there is no transaction log, which a restore to a time needs".into());
+            bail!("there is no transaction log, which a restore to a time needs");
         };
         let is_wanted = |header: &&TxnHeader| header.time_ms <= time.as_millisecond();
         let last = log.iter().take_while(is_wanted).last();
-        last.map(|header| header.zxid).ok_or_else(|| {
+        last.map(|header| header.zxid).with_context(|| {
             let begin = format_time(oldest.time_ms);
             format!("the log begins at {begin}, which is after {time}: use an older backup")
         })
@@ -59,11 +60,11 @@ impl Until {
     }
 
     /// Rejects a zxid beyond the `end` of the log, which indicates a typo or an outdated copy.
-    pub fn check_reached(self, end: Zxid) -> Result<(), String> {
+    pub fn check_reached(self, end: Zxid) -> anyhow::Result<()> {
         match self {
-            Until::Zxid(zxid) if zxid > end => Err(format!(
-                "the log ends at zxid {end}, before {zxid}: use the data of another server"
-            )),
+            Until::Zxid(zxid) if zxid > end => {
+                bail!("the log ends at zxid {end}, before {zxid}: use the data of another server")
+            }
             Until::Zxid(_) | Until::Time(_) => Ok(()),
         }
     }
@@ -94,10 +95,10 @@ mod tests {
             zxid: Zxid(zxid),
             time_ms,
         });
-        let resolve = |text: &str| text.parse::<Until>()?.resolve(|| Ok(log.to_vec()));
-        assert_eq!(resolve("1970-01-01T01:00:02+01:00"), Ok(Zxid(2)));
-        assert_eq!(resolve("1970-01-01T00:00:03Z"), Ok(Zxid(4)));
-        let error = resolve("1970-01-01T00:00:00.999Z").unwrap_err();
+        let resolve = |text: &str| text.parse::<Until>().unwrap().resolve(|| Ok(log.to_vec()));
+        assert_eq!(resolve("1970-01-01T01:00:02+01:00").unwrap(), Zxid(2));
+        assert_eq!(resolve("1970-01-01T00:00:03Z").unwrap(), Zxid(4));
+        let error = format!("{:#}", resolve("1970-01-01T00:00:00.999Z").unwrap_err());
         assert!(error.contains("begins at 1970-01-01T00:00:01Z"), "{error}");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileSnap`, `SnapStream`, `SerializeUtils` and `DigestCalculator`.
 
+use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{JuteError, Reader, Record, Writer};
@@ -145,14 +146,14 @@ impl Snapshot {
     ///
     /// # Errors
     /// If the snapshot is incomplete or corrupt, as it may be after a crash.
-    pub fn read(path: &Path) -> Result<Snapshot, String> {
+    pub fn read(path: &Path) -> anyhow::Result<Snapshot> {
         let bytes = std::fs::read(path).and_then(decompress);
-        Snapshot::parse(bytes.map_err(|error| error.to_string())?)
+        Snapshot::parse(bytes?)
     }
 
-    pub fn parse(bytes: Vec<u8>) -> Result<Snapshot, String> {
+    pub fn parse(bytes: Vec<u8>) -> anyhow::Result<Snapshot> {
         let from = content(&bytes, SNAPSHOT_MAGIC)?;
-        let snapshot = Snapshot::parse_body(&bytes, from).map_err(|error| error.to_string())?;
+        let snapshot = Snapshot::parse_body(&bytes, from)?;
         Ok(Snapshot { bytes, ..snapshot })
     }
 
@@ -404,8 +405,8 @@ pub struct Log {
 ///
 /// # Errors
 /// If the file cannot be read, or its header or an intact record cannot be decoded.
-pub fn read_log(path: &Path) -> Result<Log, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+pub fn read_log(path: &Path) -> anyhow::Result<Log> {
+    let bytes = std::fs::read(path)?;
     // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
     let is_unwritten = bytes.len() < HEADER_BYTES && log_header().starts_with(&bytes);
     if is_unwritten || without_zeros(&bytes).is_empty() {
@@ -428,7 +429,7 @@ pub fn read_log(path: &Path) -> Result<Log, String> {
             });
         }
         let txn = decode(payload);
-        txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);
+        txns.push(txn.with_context(|| format!("the record that ends at byte {at}"))?);
     }
     let rest = without_zeros(&bytes[at..]);
     let corruption = || format!("the log is corrupt at byte {at}, and continues afterwards");
@@ -498,10 +499,10 @@ fn next_record<'a>(from: &mut Reader<'a>) -> Option<(i64, &'a [u8])> {
 }
 
 /// Checks the file header and returns a reader positioned after it.
-fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, String> {
+fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> anyhow::Result<Reader<'a>> {
     let mut from = Reader::new(bytes);
     if from.take(4) != Ok(magic) || from.int() != Ok(VERSION) || from.long().is_err() {
-        return Err("not a log or snapshot file".into());
+        bail!("not a log or snapshot file");
     }
     Ok(from)
 }

@@ -3,6 +3,7 @@
 //! Every successful write is recorded, or counted as lost if the disk is full. Any client, even one
 //! without permissions, can cause rejected writes, so their records are rate-limited and truncated.
 
+use anyhow::Context as _;
 use gamekeeper_admin::environment::user;
 use gamekeeper_config::{AuditTarget, ZooCfg};
 use std::borrow::Cow;
@@ -40,7 +41,7 @@ struct Log {
 }
 
 impl AuditLog {
-    pub fn open(cfg: &ZooCfg) -> Result<AuditLog, String> {
+    pub fn open(cfg: &ZooCfg) -> anyhow::Result<AuditLog> {
         let log = match &cfg.audit {
             None => None,
             Some(target) => Some(Log::new(open(target)?)),
@@ -53,7 +54,9 @@ impl AuditLog {
         if let (Some(log), Some(target)) = (&mut *self.log(), &cfg.audit) {
             match open(target) {
                 Ok(file) => log.file = file,
-                Err(error) => warn!(%error, "cannot reopen the audit log; keeping the old file"),
+                Err(error) => {
+                    warn!(error = %format_args!("{error:#}"), "cannot reopen the audit log; keeping the old file")
+                }
             }
         }
     }
@@ -79,13 +82,13 @@ impl AuditLog {
     }
 }
 
-fn open(target: &AuditTarget) -> Result<Option<File>, String> {
+fn open(target: &AuditTarget) -> anyhow::Result<Option<File>> {
     let AuditTarget::File(path) = target else {
         return Ok(None);
     };
     let file = File::options().create(true).append(true).open(path);
-    let error = |error| format!("gamekeeper.auditFile={}: {error}", path.display());
-    file.map(Some).map_err(error)
+    file.map(Some)
+        .with_context(|| format!("gamekeeper.auditFile={}", path.display()))
 }
 
 /// Formats a record as `tracing` would.

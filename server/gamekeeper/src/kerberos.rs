@@ -1,5 +1,6 @@
 //! Connects the Kerberos acceptor to `core`, and reloads its keytab.
 
+use anyhow::Context as _;
 use gamekeeper_config::kerberos::KerberosCfg;
 use gamekeeper_core::service::auth::gssapi::{self, SharedAcceptor};
 use gamekeeper_kerberos::{Acceptor, Exchange, Keytab, Reason, Step};
@@ -13,16 +14,15 @@ use tracing::{info, warn};
 const RELOAD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads and validates the keytab.
-pub fn read_keytab(cfg: &KerberosCfg) -> Result<Keytab, String> {
+pub fn read_keytab(cfg: &KerberosCfg) -> anyhow::Result<Keytab> {
     let path = cfg.keytab.display();
     let file = fs::read(&cfg.keytab);
-    let file = file.map_err(|error| format!("cannot read the keytab {path}: {error}"))?;
-    Keytab::parse(&file, &cfg.principal)
-        .map_err(|error| format!("cannot use the keytab {path}: {error}"))
+    let file = file.with_context(|| format!("cannot read the keytab {path}"))?;
+    Keytab::parse(&file, &cfg.principal).with_context(|| format!("cannot use the keytab {path}"))
 }
 
 /// Creates the acceptor, and starts the thread that reloads its keytab.
-pub fn start(cfg: &KerberosCfg) -> Result<SharedAcceptor, String> {
+pub fn start(cfg: &KerberosCfg) -> anyhow::Result<SharedAcceptor> {
     let keytab = read_keytab(cfg)?;
     info!(
         principal = %cfg.principal,
@@ -38,7 +38,7 @@ pub fn start(cfg: &KerberosCfg) -> Result<SharedAcceptor, String> {
     let reloaded = shared.clone();
     let thread = thread::Builder::new().name("keytab".to_string());
     let started = thread.spawn(move || reload(&cfg, &reloaded, keytab));
-    started.map_err(|error| format!("cannot start a thread: {error}"))?;
+    started.context("cannot start a thread")?;
     Ok(SharedAcceptor(Arc::new(shared)))
 }
 
@@ -47,7 +47,7 @@ fn reload(cfg: &KerberosCfg, shared: &Shared, initial: Keytab) {
     let mut previous = Ok(initial);
     loop {
         thread::sleep(RELOAD_INTERVAL);
-        let current = read_keytab(cfg);
+        let current = read_keytab(cfg).map_err(|error| format!("{error:#}"));
         match &current {
             _ if current == previous => {}
             Ok(keytab) => {

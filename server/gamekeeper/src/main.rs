@@ -7,6 +7,7 @@ mod kerberos;
 mod own_address;
 mod recover;
 
+use anyhow::{Context as _, bail};
 use audit::AuditLog;
 use clap::{Parser, Subcommand, ValueEnum};
 use gamekeeper_admin::certificates::Certificates;
@@ -214,11 +215,15 @@ fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
     };
-    let ended = ended.and_then(|code| OUTPUT_ERROR.get().cloned().map_or(Ok(code), Err));
+    let ended = ended.and_then(|code| {
+        OUTPUT_ERROR
+            .get()
+            .map_or(Ok(code), |error| bail!("{error}"))
+    });
     match ended {
         Ok(code) => code,
         Err(error) => {
-            let _ = writeln!(io::stderr(), "gamekeeper: {error}");
+            let _ = writeln!(io::stderr(), "gamekeeper: {error:#}");
             ExitCode::from(2)
         }
     }
@@ -226,9 +231,9 @@ fn main() -> ExitCode {
 
 /// Reads the configuration, or takes the default one, and rejects the data directories of another
 /// release. Every command that uses the directories gets its configuration here.
-fn load(path: Option<&Path>, diagnostics: &mut Diagnostics) -> Result<ZooCfg, String> {
+fn load(path: Option<&Path>, diagnostics: &mut Diagnostics) -> anyhow::Result<ZooCfg> {
     let cfg = match path {
-        Some(path) => ZooCfg::read(path, diagnostics).map_err(|error| error.to_string())?,
+        Some(path) => ZooCfg::read(path, diagnostics)?,
         None => ZooCfg::without_file(),
     };
     data::check_formats(&cfg)?;
@@ -236,7 +241,7 @@ fn load(path: Option<&Path>, diagnostics: &mut Diagnostics) -> Result<ZooCfg, St
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn execute(command: &Command) -> Result<ExitCode, String> {
+async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
     let read = |path: &PathBuf| load(Some(path), &mut Diagnostics::default());
     let store = |cfg| server_config(cfg, Now::default()).store;
     match command {
@@ -303,17 +308,20 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             client_configuration,
         } => {
             // This command only uses the network, and the local server may run another release.
-            let cfg = ZooCfg::read(config, &mut Diagnostics::default())
-                .map_err(|error| error.to_string())?;
+            let cfg = ZooCfg::read(config, &mut Diagnostics::default())?;
             let file = client_configuration.as_deref();
-            let tls = file.map_or(Ok(None), Tls::load_client)?;
+            let tls = file
+                .map_or(Ok(None), Tls::load_client)
+                .map_err(anyhow::Error::msg)?;
             let (text, healthy) = if *local {
                 match status::local_mode(&cfg, tls).await {
                     Ok(mode) => (format!("Mode: {mode}"), true),
                     Err(error) => (format!("Error contacting service: {error}"), false),
                 }
             } else {
-                status::status(&cfg, tls).await?
+                status::status(&cfg, tls)
+                    .await
+                    .map_err(anyhow::Error::msg)?
             };
             print_line(text.trim_end());
             return Ok(ExitCode::from(u8::from(!healthy)));
@@ -323,7 +331,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
 }
 
 /// Validates a configuration file and prints its warnings.
-fn check(path: &Path) -> Result<(), String> {
+fn check(path: &Path) -> anyhow::Result<()> {
     let shown = path.display();
     let mut diagnostics = Diagnostics::default();
     let cfg = load(Some(path), &mut diagnostics);
@@ -346,10 +354,10 @@ fn check(path: &Path) -> Result<(), String> {
 }
 
 /// Checks that the TLS stores and the keytab can be loaded.
-fn check_keys(cfg: &ZooCfg) -> Result<(), String> {
+fn check_keys(cfg: &ZooCfg) -> anyhow::Result<()> {
     encrypted(cfg)?;
     for port in &cfg.http {
-        http::encryption(port)?;
+        http::encryption(port).map_err(anyhow::Error::msg)?;
     }
     if let Some(cfg) = &cfg.kerberos {
         kerberos::read_keytab(cfg)?;
@@ -377,15 +385,15 @@ fn check_output(written: io::Result<()>) {
     }
 }
 
-fn start(arguments: &Arguments) -> Result<ExitCode, String> {
+fn start(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut diagnostics = Diagnostics::default();
     let cfg = match arguments.config.as_deref() {
         None if let Some(dir) = std::env::var_os("ZOOCFGDIR") => {
             let file = Path::new(&dir).join("zoo.cfg");
-            return Err(format!(
+            bail!(
                 "ZOOCFGDIR is set, but no ZOO.CFG is given: pass {}, or unset the variable",
                 file.display()
-            ));
+            );
         }
         path => load(path, &mut diagnostics)?,
     };
@@ -394,7 +402,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     if cfg.audit == Some(AuditTarget::ServerLog) && arguments.log_level < LevelFilter::INFO {
         let hint = "raise the log level, or set gamekeeper.auditFile";
-        return Err(format!("audit.enable needs --log-level info: {hint}"));
+        bail!("audit.enable needs --log-level info: {hint}");
     }
     if takeover::is_due(&cfg)? {
         check_keys(&cfg)?;
@@ -415,7 +423,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     let threads = |kind: &mut Builder| {
         let started = kind.enable_all().build();
-        started.map_err(|error| format!("cannot start a thread: {error}"))
+        started.context("cannot start a thread")
     };
     // One thread serves all sockets, because handing a request to another thread takes longer than
     // handling it.
@@ -455,7 +463,7 @@ fn open_log(arguments: &Arguments) {
 
 /// Rejects a directory that would be mistaken for an empty tree: one with only Apache ZooKeeper's
 /// data, or an unmounted disk.
-fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
+fn check_data_dir(cfg: &ZooCfg) -> anyhow::Result<()> {
     let apache = cfg.data_dir.join(data::APACHE_DIR);
     if cfg.takes_over && apache.exists() {
         return Ok(());
@@ -465,21 +473,21 @@ fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     if let Some(apache) = found
         && !data::has_data(cfg)
     {
-        return Err(format!(
+        bail!(
             "{} contains Apache ZooKeeper data. If the ensemble has already been migrated and the other servers \
              have a leader, that data is outdated: move this directory away and start the server, so that it \
              rejoins. If the ensemble has not been migrated yet, set gamekeeper.takeover=true on all servers \
              (ZOO_TAKEOVER=true in a container)",
             apache.display()
-        ));
+        );
     }
     let own = own_dir(&cfg.data_dir);
     if !cfg.creates_dir && !own.exists() {
-        return Err(format!(
+        bail!(
             "{} is missing, and datadir.autocreate=false: mount its disk, or create it for the \
              first start",
             own.display()
-        ));
+        );
     }
     Ok(())
 }
@@ -504,14 +512,14 @@ async fn run(
     encrypted: Encrypted,
     is_log_lost: bool,
     operators: &Handle,
-) -> Result<ExitCode, String> {
+) -> anyhow::Result<ExitCode> {
     let signals = [
         SignalKind::terminate(),
         SignalKind::interrupt(),
         SignalKind::hangup(),
     ];
     let [Ok(mut terminate), Ok(mut interrupt), Ok(mut hangup)] = signals.map(signal) else {
-        return Err("cannot install signal handlers".to_string());
+        bail!("cannot install signal handlers");
     };
     // The driver polls `stop` at every wake-up, and a task is cheaper to poll than two signals.
     let signalled = tokio::spawn(async move {
@@ -565,7 +573,7 @@ async fn run(
         let admin = admin.clone();
         let port = port.clone();
         let listening = operators.spawn(async move { admin.listen(&port).await });
-        listening.await.map_err(|error| error.to_string())??;
+        listening.await?.map_err(anyhow::Error::msg)?;
     }
     let audit = AuditLog::open(cfg)?;
     let reopened = audit.clone();
@@ -597,7 +605,7 @@ async fn run(
         Ok(_) => audit.server("serverStop", "invoked"),
         Err(_) => audit.server("serverStart", "failure"),
     }
-    match halted.map_err(|error| error.to_string())?.reason {
+    match halted?.reason {
         None => {
             info!("stopped");
             Ok(ExitCode::SUCCESS)
@@ -671,10 +679,10 @@ fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     Ok(())
 }
 
-fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
+fn encrypted(cfg: &ZooCfg) -> anyhow::Result<Encrypted> {
     let mut encrypted = Encrypted::default();
     if let Some(clients) = &cfg.client_tls {
-        let tls = Arc::new(Tls::load(clients.files.clone())?);
+        let tls = Arc::new(Tls::load(clients.files.clone()).map_err(anyhow::Error::msg)?);
         let mut ports = Vec::new();
         if clients.addr != Some(cfg.client_addr) {
             let encryption = if clients.port_unification {
@@ -688,7 +696,7 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
         encrypted.listen.insert(cfg.client_addr, ports);
     }
     if let Some(servers) = &cfg.peer_tls {
-        let tls = Arc::new(Tls::load(servers.files.clone())?);
+        let tls = Arc::new(Tls::load(servers.files.clone()).map_err(anyhow::Error::msg)?);
         let encryption = if servers.accepts_plaintext {
             Encryption::Both(Arc::clone(&tls))
         } else {

@@ -1,6 +1,7 @@
 //! `gamekeeper recover`: creates a new ensemble from one survivor after a majority is lost.
 
 use crate::{host_config, print_line};
+use anyhow::{anyhow, bail};
 use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId, Zxid};
 use gamekeeper_core::members::{Configuration, KnownFiles};
@@ -38,13 +39,13 @@ pub async fn recover(
     store: StoreConfig,
     runtime: &TokioRuntime,
     accept_loss: bool,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     if cfg.is_standalone() {
-        return Err(BootError::RecoveredWithoutLine.to_string());
+        bail!(BootError::RecoveredWithoutLine);
     }
     let (lock, mut data) = data::read_stopped(cfg, store).await?;
     let old = data.database.configuration().cloned();
-    let old = old.ok_or(RecoverError::NoEnsemble.to_string())?;
+    let old = old.ok_or(RecoverError::NoEnsemble)?;
     let me = ReplicaId {
         server: cfg.me,
         incarnation: data.incarnation.unwrap_or(store.new_incarnation),
@@ -64,8 +65,7 @@ pub async fn recover(
     let epochs = members.map(|status| status.state.epoch());
     let accepted = epochs.fold(data.accepted, Epoch::max);
     let id = EnsembleId::new(rand::random());
-    let record = force_new_ensemble(&mut data.database, me, accepted, id, now_ms);
-    let record = record.map_err(|error| error.to_string())?;
+    let record = force_new_ensemble(&mut data.database, me, accepted, id, now_ms)?;
     if data.is_partial {
         preserve_files(cfg, id)?;
     }
@@ -83,10 +83,10 @@ pub async fn recover(
 }
 
 /// Keeps the original files where no server deletes them.
-fn preserve_files(cfg: &ZooCfg, new: EnsembleId) -> Result<(), String> {
+fn preserve_files(cfg: &ZooCfg, new: EnsembleId) -> anyhow::Result<()> {
     let dirs = StoreDirs::of(cfg).preserve(&format!("before-recover.{new}"));
     let dirs = dirs.map_err(|error| {
-        format!(
+        anyhow!(
             "cannot create hard links to keep the corrupt or unreadable files: {error}. Use `gamekeeper export \
              --accept-loss` and `gamekeeper import` instead. The data was not changed"
         )
@@ -143,14 +143,14 @@ async fn survey(
 }
 
 /// Fails if the survey had no address for a member.
-fn check_complete(me: ServerId, old: &Configuration, survey: &Survey) -> Result<(), String> {
+fn check_complete(me: ServerId, old: &Configuration, survey: &Survey) -> anyhow::Result<()> {
     let mut members = old.sides().flat_map(|members| members.keys());
     match members.find(|id| **id != me && !survey.contains_key(id)) {
-        Some(server) => Err(format!(
+        Some(server) => bail!(
             "cannot check whether server {server} is running, because zoo.cfg has no address for it. List every \
              member in zoo.cfg, including the lost ones, and run the command again. Remove their lines only \
              afterwards. Nothing was changed"
-        )),
+        ),
         None => Ok(()),
     }
 }
@@ -163,10 +163,10 @@ async fn check_inbound(
     runtime: &TokioRuntime,
     old: EnsembleId,
     survey: &Survey,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let port = cfg.peer_addr;
     let failed = |error| {
-        format!(
+        anyhow!(
             "cannot listen on {port} to check for running members: {error}. Run the command on the server's own \
              host, while the port is free. Nothing was changed"
         )
@@ -196,18 +196,18 @@ async fn check_inbound(
             }
         };
         let status = probed.map_err(|error| {
-            format!(
+            anyhow!(
                 "cannot check a server that connects from {ip}: {error}. Correct zoo.cfg or stop that server, \
                  and run the command again. Nothing was changed"
             )
         })?;
         if let Some(status) = status.filter(|status| is_missed(status)) {
-            return Err(format!(
+            bail!(
                 "server {} is running and connects from {ip}, but did not respond at its address in zoo.cfg, so \
                  it may be part of a quorum. Correct its server.N line or stop it, and run the command again. \
                  Nothing was changed",
                 status.replica.server
-            ));
+            );
         }
     }
 }
@@ -284,23 +284,23 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
 }
 
 /// Rejects a recovery that would create a second ensemble beside a working one.
-fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> Result<(), String> {
+fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> anyhow::Result<()> {
     let statuses = || survey.values().flatten();
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
-        return Err(format!(
+        bail!(
             "server {} has already been recovered: move this server's data away and start it, so that it joins",
             status.replica.server
-        ));
+        );
     }
     // The zxids of different histories are not comparable, so any import may be the newer data.
     if let Some(status) = statuses().find(|status| last_imported(status).is_some()) {
-        return Err(format!(
+        bail!(
             "server {} holds imported data, which a recovery would discard. If that data is older than this \
              server's, stop that server and run the command again. If it is newer, for example because Apache \
              ZooKeeper has run since this server last served clients, move this server's directory `gamekeeper` \
              aside and run `gamekeeper import --from` with a copy of the same files. Nothing was changed",
             status.replica.server
-        ));
+        );
     }
     let members = || statuses().filter(|status| status.ensemble == Some(old.ensemble));
     let is_undecided = |status: &&Arc<Status>| {
@@ -310,11 +310,11 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         )
     };
     if let Some(status) = members().find(is_undecided) {
-        return Err(format!(
+        bail!(
             "server {} has just lost its leader or its quorum, and does not report its log yet: run the command \
              again after syncLimit ticks. Nothing was changed",
             status.replica.server
-        ));
+        );
     }
     let has_leader = members().any(|status| {
         !matches!(
@@ -335,7 +335,7 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     {
         let remedy = "start this server instead. If the servers still elect no leader, stop all of them and run \
                       the command again. Nothing was changed";
-        return Err(format!("a quorum of the ensemble is reachable: {remedy}"));
+        bail!("a quorum of the ensemble is reachable: {remedy}");
     }
     let is_unknown = |status: &Result<Arc<Status>, NoStatus>| match status {
         Ok(status) => {
@@ -344,33 +344,33 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         Err(error) => error.is_listening,
     };
     if let Some((server, _)) = survey.iter().find(|(_, status)| is_unknown(status)) {
-        return Err(format!(
+        bail!(
             "server {server} accepts connections but does not report its log, so it may be part of a quorum. It \
              may be loading its data, be paused, or have another version or other TLS settings: wait for it or \
              stop it, and run the command again. If another process has its address, correct the address in \
              zoo.cfg. Nothing was changed"
-        ));
+        );
     }
     // A more recent log may contain a configuration in which the reachable servers are a quorum.
     let is_ahead = |status: &&Arc<Status>| matches!(status.state, PeerState::Looking { position, .. } if is_more_recent(position, own));
     if let Some(status) = members().find(is_ahead) {
-        return Err(format!(
+        bail!(
             "server {} has a more recent log: start this server, and if no leader is elected, stop that server \
              and run the command there. To discard its log instead, stop it and run the command here again. \
              Nothing was changed",
             status.replica.server
-        ));
+        );
     }
     let claims = |status: &&Arc<Status>| {
         status.members.contains(&me.server) && status.state.established_epoch().is_some()
     };
     match statuses().find(claims) {
-        Some(status) => Err(format!(
+        Some(status) => bail!(
             "server {} leads an ensemble that lists this server. If that ensemble has the data that you want, \
              move this server's data away and start it, so that it joins. If it belongs to another deployment, \
              correct its address in zoo.cfg. Nothing was changed",
             status.replica.server
-        )),
+        ),
         None => Ok(()),
     }
 }

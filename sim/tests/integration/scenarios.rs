@@ -246,7 +246,7 @@ fn shrink_with(
     scenario: &Scenario,
     runs_max: u64,
     mut verdict: impl FnMut(&Scenario) -> Verdict,
-) -> Result<Shrunk<Settings>, String> {
+) -> anyhow::Result<Shrunk<Settings>> {
     let run = |scenario: &Scenario| Outcome {
         verdict: verdict(scenario),
         ..Outcome::default()
@@ -329,9 +329,15 @@ fn no_scenario_is_run_twice() {
 #[test]
 fn scenario_that_does_not_fail_is_rejected() {
     let without_faults = generate(1, 0);
-    let error = shrink_with(&without_faults, RUNS_MAX, |_| Verdict::Valid).unwrap_err();
+    let error = format!(
+        "{:#}",
+        shrink_with(&without_faults, RUNS_MAX, |_| Verdict::Valid).unwrap_err()
+    );
     assert!(error.contains("seed 1 is valid"), "{error}");
-    let error = shrink_with(&without_faults, RUNS_MAX, verdict).unwrap_err();
+    let error = format!(
+        "{:#}",
+        shrink_with(&without_faults, RUNS_MAX, verdict).unwrap_err()
+    );
     assert!(error.contains("vacuous"), "{error}");
 }
 

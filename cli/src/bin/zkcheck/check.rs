@@ -2,6 +2,7 @@
 
 use crate::arguments::CheckArguments;
 use crate::{PROGRAM, outcome, source};
+use anyhow::bail;
 use gamekeeper_checker::explain::explain;
 use gamekeeper_checker::txnlog::{self, Order};
 use gamekeeper_checker::{Verdict, check, check_verified};
@@ -12,22 +13,27 @@ use gamekeeper_linearizability::cli::{Input, Outcome, Status};
 /// # Errors
 /// No file was given, a log is unreadable, or standard output cannot be written.
 pub fn run(arguments: &CheckArguments) -> Result<Status, String> {
-    let orders = arguments.logs.orders()?;
-    arguments
-        .common
-        .check_files(PROGRAM, |input| check_history(input, arguments, &orders))
+    let orders = arguments
+        .logs
+        .orders()
+        .map_err(|error| format!("{error:#}"))?;
+    arguments.common.check_files(PROGRAM, |input| {
+        check_history(input, arguments, &orders).map_err(|error| format!("{error:#}"))
+    })
 }
 
 fn check_history(
     mut input: Input,
     arguments: &CheckArguments,
     orders: &[Order],
-) -> Result<Outcome, String> {
+) -> anyhow::Result<Outcome> {
     let options = arguments.options();
     let mut history = source::read(&mut input)?;
     if !orders.is_empty() {
         if !txnlog::covers_sessions(orders, &history) {
-            return Err("none of its sessions is in the servers' logs: the logs belong to another ensemble or do not reach back far enough".into());
+            bail!(
+                "none of its sessions is in the servers' logs: the logs belong to another ensemble or do not reach back far enough"
+            );
         }
         txnlog::add_log(&mut history, orders, &options);
     }
@@ -41,7 +47,10 @@ fn check_history(
     {
         let explanation = explain(&history, &options, violation, budget);
         if let Some(reduced) = &explanation.reduced {
-            arguments.common.write_reduced(&reduced.file)?;
+            arguments
+                .common
+                .write_reduced(&reduced.file)
+                .map_err(anyhow::Error::msg)?;
         }
         return Ok(outcome::of_explanation(&explanation));
     }

@@ -1,5 +1,6 @@
 //! `--log`: reads the transaction logs of ZooKeeper servers from their data directories.
 
+use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use gamekeeper_checker::txnlog::{self, Order, Server};
 use gamekeeper_cli::console::print_error;
@@ -25,9 +26,9 @@ impl LogArguments {
     ///
     /// # Errors
     /// A directory or file cannot be read. The message names it.
-    pub fn orders(&self) -> Result<Vec<Order>, String> {
+    pub fn orders(&self) -> anyhow::Result<Vec<Order>> {
         let servers = self.servers.iter().map(|directories| read(directories));
-        let servers: Result<Vec<Server>, String> = servers.collect();
+        let servers: anyhow::Result<Vec<Server>> = servers.collect();
         let orders = txnlog::orders(&servers?);
         if let Some(zxid) = txnlog::first_divergence(&orders) {
             print_error(&format!(
@@ -40,7 +41,7 @@ impl LogArguments {
 }
 
 /// Reads the files of one server, from one directory or several separated by commas.
-fn read(directories: &Path) -> Result<Server, String> {
+fn read(directories: &Path) -> anyhow::Result<Server> {
     let mut server = Server::default();
     let mut logs = Vec::new();
     let mut snapshots = Vec::new();
@@ -53,9 +54,9 @@ fn read(directories: &Path) -> Result<Server, String> {
     for directory in parts {
         let inner = directory.join(VERSION);
         let directory = if inner.is_dir() { &inner } else { directory };
-        let named = |error| format!("{}: {error}", directory.display());
-        for entry in fs::read_dir(directory).map_err(named)? {
-            let path = entry.map_err(named)?.path();
+        let named = || directory.display().to_string();
+        for entry in fs::read_dir(directory).with_context(named)? {
+            let path = entry.with_context(named)?.path();
             match zxid_of(&path) {
                 Some(("log", zxid)) => logs.push((zxid, path)),
                 Some(("snapshot", zxid)) => snapshots.push(zxid),
@@ -64,14 +65,15 @@ fn read(directories: &Path) -> Result<Server, String> {
         }
     }
     if logs.is_empty() {
-        return Err(format!(
+        bail!(
             "{text}: contains no `log.*` files; pass the dataDir of an Apache ZooKeeper server, or `DIR,DIR` \
              with its dataLogDir. Gamekeeper's log format is not supported"
-        ));
+        );
     }
     logs.sort_unstable();
     for (_, path) in &logs {
-        let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+        // The message of a `LogError` includes its source, which `context` would repeat.
+        let named = |error: &dyn std::fmt::Display| anyhow!("{}: {error}", path.display());
         let file = File::open(path).map_err(|error| named(&error))?;
         server.log(txnlog::read_log(BufReader::new(file)).map_err(|error| named(&error))?);
     }

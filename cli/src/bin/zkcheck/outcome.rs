@@ -1,6 +1,7 @@
 //! The result for one file, as text and JSON.
 
 use crate::source;
+use anyhow::bail;
 use gamekeeper_checker::explain::Explanation;
 use gamekeeper_checker::history::World;
 use gamekeeper_checker::{KnownBug, Verdict, Violation};
@@ -15,7 +16,7 @@ everything after the faults have healed, or check a prefix of the file (`head -n
 ///
 /// # Errors
 /// The history is malformed. The message names the line.
-pub fn of_verdict(verdict: &Verdict, input: &mut Input) -> Result<Outcome, String> {
+pub fn of_verdict(verdict: &Verdict, input: &mut Input) -> anyhow::Result<Outcome> {
     let text = verdict.to_string();
     match verdict {
         Verdict::Valid(summary) if summary.transactions + summary.reads == 0 => {
@@ -47,7 +48,7 @@ pub fn of_verdict(verdict: &Verdict, input: &mut Input) -> Result<Outcome, Strin
         }),
         Verdict::Unknown(reason) => Ok(Outcome::unknown(reason, UNKNOWN_HINT)),
         Verdict::Malformed { record, reason } => {
-            Err(format!("{}: {reason}", source::location(input, *record)))
+            bail!("{}: {reason}", source::location(input, *record))
         }
     }
 }

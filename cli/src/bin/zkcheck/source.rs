@@ -1,5 +1,6 @@
 //! Reads ZooKeeper histories.
 
+use anyhow::bail;
 use gamekeeper_checker::history::{self, Entry, History, Reader};
 use gamekeeper_linearizability::cli::Input;
 use gamekeeper_linearizability::formats::Format;
@@ -12,14 +13,13 @@ const BUFFER_BYTES: usize = 1 << 18;
 ///
 /// # Errors
 /// The input is unreadable or malformed. The message names the line and the field.
-pub fn read(input: &mut Input) -> Result<History, String> {
+pub fn read(input: &mut Input) -> anyhow::Result<History> {
     if let Some(format) = Format::recognise(input.beginning()) {
-        return Err(format!(
-            "is not a ZooKeeper history; check the format `{format}` with `histcheck`"
-        ));
+        bail!("is not a ZooKeeper history; check the format `{format}` with `histcheck`");
     }
-    let bytes = input.bytes().map_err(|error| error.to_string())?;
-    history::read(BufReader::with_capacity(BUFFER_BYTES, bytes)).map_err(|error| error.to_string())
+    let bytes = input.bytes()?;
+    // The message already includes its source, which `?` would repeat.
+    history::read(BufReader::with_capacity(BUFFER_BYTES, bytes)).map_err(anyhow::Error::msg)
 }
 
 /// Returns the line number of a record, or its record number if the input cannot be reread.

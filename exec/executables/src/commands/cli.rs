@@ -10,6 +10,7 @@ use crate::run::history::JsonHistory;
 use crate::spec::compose::{self, Project};
 use crate::spec::container::Images;
 use crate::spec::start_time::StartTime;
+use anyhow::bail;
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::rundir::COMPOSE_PROJECT;
 use gamekeeper_reports::rundir::archive::is_archive;
@@ -168,23 +169,23 @@ enum Command {
 }
 
 impl Extension<Executables, Options> for Command {
-    fn execute(&self, context: &Context<'_, Executables, Options>) -> Result<u8, String> {
+    fn execute(&self, context: &Context<'_, Executables, Options>) -> anyhow::Result<u8> {
         match self {
             Command::Run(args) => args.run(),
             Command::Explore { options, args } => args.explore(&mut context.open(options, None)?),
-            Command::Exec { options, args } => {
-                args.exec(&context.open(options, Some(&args.run))?, &args.run)
-            }
+            Command::Exec { options, args } => args
+                .exec(&context.open(options, Some(&args.run))?, &args.run)
+                .map_err(anyhow::Error::msg),
             Command::Pack { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
-                args.pack(&system).map(|()| 0)
+                args.pack(&system).map(|()| 0).map_err(anyhow::Error::msg)
             }
-            Command::Debug { options, args } => {
-                args.debug(&context.open(options, Some(&args.run))?)
-            }
+            Command::Debug { options, args } => args
+                .debug(&context.open(options, Some(&args.run))?)
+                .map_err(anyhow::Error::msg),
             Command::Export { options, args } => {
                 let system = context.open(options, Some(&args.run))?;
-                args.export(&system).map(|()| 0)
+                args.export(&system).map(|()| 0).map_err(anyhow::Error::msg)
             }
         }
     }
@@ -216,15 +217,15 @@ pub fn main() -> ExitCode {
     };
     cli::main::<_, Options, Command>(&simulator, &|options, run| {
         if options.start_time.is_some() && run.is_some() {
-            return Err("a recorded run keeps its date; remove --start-time".into());
+            bail!("a recorded run keeps its date; remove --start-time");
         }
         let dir = run
             .as_ref()
             .filter(|run| run.is_replayed)
             .map(|run| run.dir);
-        let mut system = options.open(run)?;
+        let mut system = options.open(run).map_err(anyhow::Error::msg)?;
         if let Some(dir) = dir {
-            print_ignored_entries(&system.pin_listings(dir)?);
+            print_ignored_entries(&system.pin_listings(dir).map_err(anyhow::Error::msg)?);
         }
         if let Some(seconds) = options.start_time {
             system.spec.start_time = Some(StartTime::CommandLine(seconds));

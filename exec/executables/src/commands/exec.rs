@@ -1,9 +1,9 @@
 //! The subcommand `exec`, which runs a command inside a machine of a replay.
 
+use crate::commands::output::print;
 use crate::commands::system::Executables;
 use crate::run::replay_options::{ReplayOptions, Visit};
 use crate::spec::command::Command;
-use gamekeeper_reports::cli::print;
 use gamekeeper_runner::{Keep, rundir};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;

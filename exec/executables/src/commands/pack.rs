@@ -3,10 +3,10 @@
 //! The run is replayed twice: with a source that records every access, and then from the archive.
 
 use crate::commands::archive;
+use crate::commands::output::print;
 use crate::commands::system::Executables;
 use crate::spec::container::Images;
 use gamekeeper_linux::source::{Index, Metadata, Source};
-use gamekeeper_reports::cli::print;
 use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::archive::{SUFFIX, is_archive};
 use gamekeeper_reports::rundir::{COMPOSE_PROJECT, RunDir, counted};

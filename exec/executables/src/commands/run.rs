@@ -3,6 +3,7 @@
 use crate::commands::system::Executables;
 use crate::spec::file::Test;
 use crate::spec::start_time::coming_midnight;
+use anyhow::anyhow;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::Seeds;
 use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};
@@ -70,7 +71,7 @@ struct SystemFile {
 
 impl Arguments {
     /// Runs the command with each seed, and returns the exit code.
-    pub fn run(&self) -> Result<u8, String> {
+    pub fn run(&self) -> anyhow::Result<u8> {
         let file = SystemFile {
             syscall_limit: self.syscall_limit,
             cpu_limit_s: self.cpu_limit_s,
@@ -82,13 +83,13 @@ impl Arguments {
                 .try_into()
                 .unwrap_or(u16::MAX),
             start_time: self.start_time.unwrap_or_else(coming_midnight),
-            test: self.test()?,
+            test: self.test().map_err(anyhow::Error::msg)?,
         };
         let text = toml::to_string(&file).expect("a system file always serializes");
         let mut options = self.batch.prepare(String::new(), self.seeds)?;
         let path = save(&options.out, &text)
-            .map_err(|error| format!("{}: {error}; choose another --out", options.out.display()))?;
-        let system = Executables::open(&path)?;
+            .map_err(|error| anyhow!("{}: {error}; choose another --out", options.out.display()))?;
+        let system = Executables::open(&path).map_err(anyhow::Error::msg)?;
         options.command = self.batch.sweep_command(&system, self.seeds);
         report_batch(&system, &self.batch, sweep(&system, &options)?)
     }

@@ -18,6 +18,7 @@ use crate::spec::faults;
 use crate::spec::file;
 use crate::spec::start_time::StartTime;
 use crate::spec::system::SystemSpec;
+use anyhow::bail;
 use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::rundir::archive::is_archive;
@@ -593,11 +594,11 @@ impl System for Executables {
         self.spec.names.clone()
     }
 
-    fn check_file(&self, file: &ScenarioFile) -> Result<(), String> {
+    fn check_file(&self, file: &ScenarioFile) -> anyhow::Result<()> {
         if file.has_key("server") || file.has_key("test") {
-            Err("this is a system file, not a scenario; pass it with --system".into())
+            bail!("this is a system file, not a scenario; pass it with --system")
         } else if file.has_key("workloads") {
-            Err("this scenario has workloads for Gamekeeper; use `sim`".into())
+            bail!("this scenario has workloads for Gamekeeper; use `sim`")
         } else {
             Ok(())
         }
@@ -619,20 +620,26 @@ impl System for Executables {
         &self,
         scenario: &Scenario<Settings>,
         inspection: &Inspection,
-    ) -> Result<Run, String> {
+    ) -> anyhow::Result<Run> {
         let mut options = ReplayOptions {
-            printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
+            printed_calls: inspection
+                .strace
+                .as_deref()
+                .map(str::parse)
+                .transpose()
+                .map_err(anyhow::Error::msg)?,
             ..ReplayOptions::default()
         };
         if let Some(host) = &inspection.messages {
-            options.printed_messages = Some(self.spec.find_host(host)?);
+            options.printed_messages = Some(self.spec.find_host(host).map_err(anyhow::Error::msg)?);
         }
         if let Some(filter) = &mut options.printed_calls
             && let Some(host) = &mut filter.host
         {
-            *host = self.spec.find_host(host)?;
+            *host = self.spec.find_host(host).map_err(anyhow::Error::msg)?;
         }
         self.simulate_on_new_thread(scenario, Keep::Everything, options)
+            .map_err(anyhow::Error::msg)
     }
 
     fn coverage_goals(&self) -> CoverageGoals {

@@ -27,6 +27,7 @@ use crate::plan::Target;
 use crate::scenario::{Scenario, ScenarioFile};
 use crate::shrink::{Limit, shrink_by};
 use crate::{Keep, System};
+use anyhow::{Context as _, bail};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Check, Outcome, counted};
 use mutate::{Mutator, end_ms, is_retargetable};
@@ -94,7 +95,7 @@ pub fn amplify<S: System>(
     scenario: &Scenario<S::Settings>,
     recorded: Option<&Outcome>,
     options: &Options<'_>,
-) -> Result<Amplified, String> {
+) -> anyhow::Result<Amplified> {
     let recorded = recorded.map(signature_of).transpose()?;
     let first = system.run(scenario, Keep::Outcome).outcome;
     let signature = recorded.map_or_else(|| signature_of(&first), Ok)?;
@@ -122,7 +123,7 @@ pub fn amplify<S: System>(
         sampler.report("the run no longer has its recorded failure; searching with other seeds");
         mutator.initial_candidates(scenario, scenario)
     };
-    let mut population = Population::new(system, candidates).ok_or(
+    let mut population = Population::new(system, candidates).context(
         "this version rejects the run's scenario; pass its scenario.toml to --scenario to see why",
     )?;
     sampler.begin_stage(SEARCH_PERCENT);
@@ -146,9 +147,7 @@ pub fn amplify<S: System>(
 
     let usage = sampler.into_usage();
     if let Some(name) = usage.changed_input {
-        return Err(format!(
-            "{name} has changed during the search; run the command again"
-        ));
+        bail!("{name} has changed during the search; run the command again");
     }
     Ok(Amplified {
         failure: signature,
@@ -162,11 +161,11 @@ pub fn amplify<S: System>(
 
 /// Returns the signature of a violation. It omits the name of a known finding, because the user may
 /// have added or removed that since the run.
-fn signature_of(outcome: &Outcome) -> Result<String, String> {
+fn signature_of(outcome: &Outcome) -> anyhow::Result<String> {
     let violation = outcome
         .identity()
         .filter(|it| matches!(it.check, Check::Property(_)));
-    violation.map(|_| outcome.verdict.signature()).ok_or_else(|| {
+    violation.map(|_| outcome.verdict.signature()).with_context(|| {
         format!(
             "seed {} is {}: only an invalid run can be amplified; specify the run directory or the seed of one",
             outcome.seed,
@@ -187,7 +186,7 @@ fn shrink<S: System>(
     sampler: &mut Sampler<'_, S>,
     scenario: &Scenario<S::Settings>,
     outcome: &Outcome,
-) -> Result<Scenario<S::Settings>, String> {
+) -> anyhow::Result<Scenario<S::Settings>> {
     sampler.begin_stage(SHRINK_PERCENT);
     let system = sampler.system;
     let settle_ms = mutate::settle_ms(system, scenario);
@@ -226,7 +225,7 @@ fn name_roles<S: System>(
     sampler: &mut Sampler<'_, S>,
     scenario: &Scenario<S::Settings>,
     outcome: &Outcome,
-) -> Result<Scenario<S::Settings>, String> {
+) -> anyhow::Result<Scenario<S::Settings>> {
     if outcome.elections == 0 {
         return Ok(scenario.clone());
     }

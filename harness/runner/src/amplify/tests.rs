@@ -39,7 +39,7 @@ impl Synthetic {
         recorded: Option<&Outcome>,
         runs: u64,
         jobs: usize,
-    ) -> Result<Amplified, String> {
+    ) -> anyhow::Result<Amplified> {
         let options = Options {
             budget: Duration::from_secs(runs),
             jobs,
@@ -182,12 +182,8 @@ fn run_that_passes_after_an_edit_needs_its_recorded_failure() {
         .run(&original(), Keep::Outcome)
         .outcome;
     let edited = Synthetic::new(|it| stale_leader(it).filter(|_| it.seed != SEED));
-    assert!(
-        edited
-            .amplify(None, 9, 1)
-            .unwrap_err()
-            .contains("seed 7 is valid")
-    );
+    let error = edited.amplify(None, 9, 1).unwrap_err();
+    assert!(format!("{error:#}").contains("seed 7 is valid"));
     let amplified = edited.amplify(Some(&recorded), 1_000, 1).unwrap();
     assert!(amplified.found.unwrap().rate.exceeds(amplified.plain));
 }

@@ -4,6 +4,7 @@ use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, number_in, par
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
 use crate::{System, build_info, sweep};
+use anyhow::{Context as _, anyhow};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::output;
 use std::fs;
@@ -34,17 +35,17 @@ pub(super) struct AmplifyArgs {
 
 impl AmplifyArgs {
     /// Searches, writes the scenario, and returns the exit code.
-    pub fn amplify(&self, system: &impl System) -> Result<u8, String> {
+    pub fn amplify(&self, system: &impl System) -> anyhow::Result<u8> {
         let input = self.failure.load(system)?;
         let name = input.name.trim_start_matches("shrunk-");
         let default = Path::new(RUNS).join(format!("amplified-{name}.toml"));
         let out = self.out.as_ref().unwrap_or(&default);
-        let at_out = |error| format!("{}: {error}; choose another --out", out.display());
+        let at_out = |error| anyhow!("{}: {error}; choose another --out", out.display());
         self.failure.check_replaceable(system, out)?;
         self.check_out(out).map_err(at_out)?;
 
-        let interrupted = sweep::interruption_with_grace()
-            .map_err(|error| format!("cannot install signal handlers: {error}"))?;
+        let interrupted =
+            sweep::interruption_with_grace().context("cannot install signal handlers")?;
         let options = Options {
             budget: self.budget,
             jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),

@@ -12,6 +12,7 @@ use crate::scenario::{
 use crate::shrink::{self, Limit};
 use crate::sweep::{self, SweepOptions};
 use crate::{Keep, Run, System, progress};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::{
@@ -50,7 +51,7 @@ mod amplify;
 
 /// The first failure to write to standard output. It is reported when the command ends, so that the
 /// run directory of a failure is still saved.
-static OUTPUT_ERROR: OnceLock<String> = OnceLock::new();
+static OUTPUT_ERROR: OnceLock<anyhow::Error> = OnceLock::new();
 
 fn put(text: std::fmt::Arguments<'_>) {
     if let Err(error) = print(&text.to_string()) {
@@ -95,11 +96,11 @@ pub struct Simulator<'a> {
 /// select the system; a subcommand that needs a system includes them with `#[command(flatten)]`.
 pub trait Extension<S, O>: Subcommand {
     /// Executes the subcommand. Returns the exit code, or one line about invalid input.
-    fn execute(&self, context: &Context<'_, S, O>) -> Result<u8, String>;
+    fn execute(&self, context: &Context<'_, S, O>) -> anyhow::Result<u8>;
 }
 
 impl<S, O> Extension<S, O> for () {
-    fn execute(&self, _: &Context<'_, S, O>) -> Result<u8, String> {
+    fn execute(&self, _: &Context<'_, S, O>) -> anyhow::Result<u8> {
         unreachable!("no command line is parsed as `()`")
     }
 }
@@ -120,7 +121,7 @@ pub struct RecordedRun<'a> {
 
 /// Creates a system from the simulator's options and, if the command reads one, from a recorded
 /// run. The error is one line.
-pub type Open<'a, S, O> = &'a dyn Fn(&O, Option<RecordedRun<'_>>) -> Result<S, String>;
+pub type Open<'a, S, O> = &'a dyn Fn(&O, Option<RecordedRun<'_>>) -> anyhow::Result<S>;
 
 /// Gives a subcommand access to the system that the command line selects.
 pub struct Context<'a, S, O> {
@@ -133,12 +134,12 @@ pub struct Context<'a, S, O> {
 impl<S, O: SystemOptions> Context<'_, S, O> {
     /// Opens the system that `options` select, which follow the subcommand. The fallbacks are the
     /// options that precede it, and then the system that has recorded the run directory `dir`.
-    pub fn open(&self, options: &O, dir: Option<&Path>) -> Result<S, String> {
+    pub fn open(&self, options: &O, dir: Option<&Path>) -> anyhow::Result<S> {
         self.open_with(options, self.read(dir)?)
     }
 
     /// Like [`Self::open`], but takes only the choice of the system from `dir`.
-    fn open_for_new_runs(&self, options: &O, dir: Option<&Path>) -> Result<S, String> {
+    fn open_for_new_runs(&self, options: &O, dir: Option<&Path>) -> anyhow::Result<S> {
         let run = self.read(dir)?.map(|run| RecordedRun {
             is_replayed: false,
             ..run
@@ -146,11 +147,11 @@ impl<S, O: SystemOptions> Context<'_, S, O> {
         self.open_with(options, run)
     }
 
-    fn open_with(&self, options: &O, run: Option<RecordedRun<'_>>) -> Result<S, String> {
+    fn open_with(&self, options: &O, run: Option<RecordedRun<'_>>) -> anyhow::Result<S> {
         (self.open)(&options.or(self.options), run)
     }
 
-    fn read<'a>(&self, dir: Option<&'a Path>) -> Result<Option<RecordedRun<'a>>, String> {
+    fn read<'a>(&self, dir: Option<&'a Path>) -> anyhow::Result<Option<RecordedRun<'a>>> {
         let read = |dir| {
             let outcome = self.simulator.read_own_outcome(dir);
             outcome.map(|outcome| RecordedRun {
@@ -373,11 +374,17 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
         Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => check_output(error.print()).map(|()| 0),
-        Err(error) => Err(parse_error_line(&error, &command, std::env::args_os())),
+        Err(error) => Err(anyhow!(parse_error_line(
+            &error,
+            &command,
+            std::env::args_os()
+        ))),
     };
-    let printed = OUTPUT_ERROR.get().cloned().map_or(Ok(()), Err);
+    let printed = OUTPUT_ERROR
+        .get()
+        .map_or(Ok(()), |error| bail!("{error:#}"));
     let done = done.and_then(|code| verdict_or_error(code, printed));
-    done.map_or_else(|what| usage_error(&what), ExitCode::from)
+    done.map_or_else(|error| usage_error(&error), ExitCode::from)
 }
 
 /// Passes a value such as `-1` to the option's parser, whose error says what it expects.
@@ -407,7 +414,7 @@ impl Simulator<'_> {
         &self,
         cli: &Cli<O, S::Inspection, E>,
         open: Open<'_, S, O>,
-    ) -> Result<u8, String> {
+    ) -> anyhow::Result<u8> {
         let Some(command) = &cli.command else {
             let system = open(&cli.options, None)?;
             let mut args = cli.run.clone();
@@ -421,7 +428,7 @@ impl Simulator<'_> {
             return run(&system, &args, &cli.inspection);
         };
         if cli.run != RunArgs::default() || cli.inspection != S::Inspection::default() {
-            return Err("the options of a subcommand must follow it (see --help)".into());
+            bail!("the options of a subcommand must follow it (see --help)");
         }
         let context = Context {
             simulator: self,
@@ -464,7 +471,7 @@ impl Simulator<'_> {
     }
 
     /// Reads the outcome of a run directory. Fails if another simulator has written it.
-    fn read_own_outcome(&self, dir: &Path) -> Result<Outcome, String> {
+    fn read_own_outcome(&self, dir: &Path) -> anyhow::Result<Outcome> {
         let mut outcome = RunDir::open(dir)?.outcome()?;
         // An archive contains its system file, so the recorded path must not be opened.
         if let Some(system) = outcome.system.as_mut().filter(|_| archive::is_archive(dir)) {
@@ -472,18 +479,18 @@ impl Simulator<'_> {
         }
         if outcome.binary == TEST_NAME && self.name != TEST_NAME {
             let advice = advise_on_shrinking_a_test(dir);
-            return Err(format!(
+            bail!(
                 "{}: this run needs the clients of its test; to replay it, use `{TEST_NAME}`; to shrink it, {advice}",
                 dir.display()
-            ));
+            );
         }
         if outcome.binary != self.name {
-            return Err(format!(
+            bail!(
                 "{}: this run was not recorded by {}; use `{}`",
                 dir.display(),
                 self.name,
                 outcome.binary
-            ));
+            );
         }
         Ok(outcome)
     }
@@ -497,8 +504,8 @@ pub fn advise_on_shrinking_a_test(dir: &Path) -> String {
     )
 }
 
-fn usage_error(what: &str) -> ExitCode {
-    print_error(&format!("{}: {what}", binary_name()));
+fn usage_error(error: &anyhow::Error) -> ExitCode {
+    print_error(&format!("{}: {error:#}", binary_name()));
     ExitCode::from(EXIT_USAGE)
 }
 
@@ -558,15 +565,15 @@ fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<Str
 
 impl ScenarioArgs {
     /// Builds the scenario. Fails if there is neither a seed nor a file.
-    fn load<S: System>(&self, system: &S) -> Result<Scenario<S::Settings>, String> {
+    fn load<S: System>(&self, system: &S) -> anyhow::Result<Scenario<S::Settings>> {
         let file = match &self.scenario {
             Some(path) => read_scenario(system, path)?,
             None if self.seed.is_some() => ScenarioFile::default(),
-            None => return Err("specify a run directory DIR or --seed N (see --help)".into()),
+            None => bail!("specify a run directory DIR or --seed N (see --help)"),
         };
         let prefix = self.file_name().map_or(String::new(), |name| name + ": ");
         let scenario = file.resolve(system, self.seed, self.intensity);
-        scenario.map_err(|error| format!("{prefix}{error}"))
+        scenario.map_err(|error| anyhow!("{prefix}{error}"))
     }
 
     fn file_name(&self) -> Option<String> {
@@ -574,10 +581,10 @@ impl ScenarioArgs {
     }
 }
 
-fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> Result<u8, String> {
+fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> anyhow::Result<u8> {
     let is_inspected = *inspection != S::Inspection::default();
     if is_inspected && args.json {
-        return Err("--json prints only one object, and no log; remove one of the options".into());
+        bail!("--json prints only one object, and no log; remove one of the options");
     }
     let scenario = args.source.load(system)?;
     let file = args.source.file_name();
@@ -592,7 +599,7 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> Res
     if !system.is_hermetic() {
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, INTERRUPTED.clone())
-                .map_err(|error| format!("cannot install signal handlers: {error}"))?;
+                .context("cannot install signal handlers")?;
         }
     }
     let run = if is_inspected {
@@ -658,7 +665,7 @@ fn save_run<S: System>(
     scenario: &Scenario<S::Settings>,
     run: &Run,
     quiet: bool,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     rundir::write(system, dir, scenario, run)?;
     let explained = rundir::explain(system, dir, run)?;
     if quiet {
@@ -673,10 +680,10 @@ fn save_run<S: System>(
 
 /// Returns the exit code. The code of a failed run or sweep takes precedence over an error in
 /// saving or printing it.
-fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
+fn verdict_or_error(code: u8, kept: anyhow::Result<()>) -> anyhow::Result<u8> {
     match kept {
-        Err(what) if code != 0 => {
-            print_error(&format!("{}: {what}", binary_name()));
+        Err(error) if code != 0 => {
+            print_error(&format!("{}: {error:#}", binary_name()));
             Ok(code)
         }
         kept => kept.map(|()| code),
@@ -685,7 +692,7 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
 
 /// Prints the verdict of a saved run, and the events before the violation. `amplify_command`
 /// is the next step.
-fn print_failure(system: &impl System, dir: &Path, amplify_command: &str) -> Result<(), String> {
+fn print_failure(system: &impl System, dir: &Path, amplify_command: &str) -> anyhow::Result<()> {
     let outcome = rundir::read(system, dir)?.outcome;
     outln!("run dir    {}", dir.display());
     if matches!(&outcome.verdict, Verdict::Invalid { property, .. } if property != sweep::DETERMINISM)
@@ -702,13 +709,13 @@ fn print_failure(system: &impl System, dir: &Path, amplify_command: &str) -> Res
     print_timeline(system, dir)
 }
 
-fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
+fn print_timeline(system: &impl System, dir: &Path) -> anyhow::Result<()> {
     out!("{}", timeline_of(system, dir)?);
     Ok(())
 }
 
 /// Formats the events before the violation of a saved run, if it has one.
-pub fn timeline_of(system: &impl System, dir: &Path) -> Result<String, String> {
+pub fn timeline_of(system: &impl System, dir: &Path) -> anyhow::Result<String> {
     let run = gamekeeper_reports::read::read(dir, system.interpreter())?;
     // The events of one run do not explain why another run differed.
     if matches!(&run.outcome.verdict, Verdict::Invalid { property, .. } if property == sweep::DETERMINISM)
@@ -718,7 +725,7 @@ pub fn timeline_of(system: &impl System, dir: &Path) -> Result<String, String> {
     Ok(Summary::of(&run, &Lanes::of(&run)).timeline_text())
 }
 
-fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
+fn run_sweep(system: &mut impl System, args: &SweepArgs) -> anyhow::Result<u8> {
     let seeds = args.seeds.map_or_else(|| args.batch.random_seeds(), Ok)?;
     args.batch.share_start_time(system);
     let mut scenarios = Vec::new();
@@ -728,7 +735,7 @@ fn run_sweep(system: &mut impl System, args: &SweepArgs) -> Result<u8, String> {
         let file = read_scenario(system, &path)?;
         // Report an invalid scenario before the first run. Validity does not depend on the seed.
         file.resolve(system, Some(seeds.first), args.intensity)
-            .map_err(|error| format!("{name}: {error}"))?;
+            .with_context(|| name.clone())?;
         scenarios.push((name, file));
     }
     let mut command = args.batch.sweep_command(system, seeds);
@@ -776,7 +783,7 @@ impl BatchArgs {
     }
 
     /// Chooses the seeds of a sweep without `--seeds`.
-    fn random_seeds(&self) -> Result<Seeds, String> {
+    fn random_seeds(&self) -> anyhow::Result<Seeds> {
         let why = if self.shard.1 > 1 {
             "all shards need the same seeds"
         } else if self.resume {
@@ -784,11 +791,9 @@ impl BatchArgs {
         } else if self.has_limit() {
             return Ok((random_seed(), None).into());
         } else {
-            return Err(format!(
-                "specify --seeds A..B, or for random seeds {LIMITS}"
-            ));
+            bail!("specify --seeds A..B, or for random seeds {LIMITS}");
         };
-        Err(format!("{why}; specify them, such as --seeds 0.."))
+        bail!("{why}; specify them, such as --seeds 0..")
     }
 
     fn has_limit(&self) -> bool {
@@ -797,9 +802,9 @@ impl BatchArgs {
 
     /// Prepares the output directories, and returns the options of a sweep of generated scenarios.
     /// `command` is the command line that repeats the sweep.
-    pub fn prepare(&self, command: String, seeds: Seeds) -> Result<SweepOptions, String> {
+    pub fn prepare(&self, command: String, seeds: Seeds) -> anyhow::Result<SweepOptions> {
         if seeds.is_open() && !self.has_limit() {
-            return Err(format!("--seeds {seeds} has no end; specify {LIMITS}"));
+            bail!("--seeds {seeds} has no end; specify {LIMITS}");
         }
         // Marking an existing directory changes listings, so it must precede the runs.
         if let Some(dir) = self.html.as_ref().filter(|dir| dir.exists()) {
@@ -828,7 +833,7 @@ pub fn report_batch(
     system: &impl System,
     args: &BatchArgs,
     summary: SweepSummary,
-) -> Result<u8, String> {
+) -> anyhow::Result<u8> {
     if args.json {
         outln!("{}", summary.to_json())
     } else {
@@ -858,7 +863,10 @@ pub fn report_batch(
         Some(dir) => print_failure(system, dir, &amplify::command_for(system, dir)),
         // If all runs were valid, the sweep has saved no run directories, so a write error concerns
         // the results file.
-        None if code == 0 => summary.save_error.clone().map_or(Ok(()), Err),
+        None if code == 0 => summary
+            .save_error
+            .as_ref()
+            .map_or(Ok(()), |error| bail!("{error}")),
         None => Ok(()),
     };
     // The timeline above can fill a terminal.
@@ -870,7 +878,7 @@ pub fn report_batch(
 }
 
 /// Shrinks the scenario of a run directory.
-fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
+fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> anyhow::Result<()> {
     let input = FailingRun::read(system, dir)?;
     let name = format!("shrunk-{}", input.name);
     let file = out.join(format!("{name}.toml"));
@@ -878,7 +886,7 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
     shrink_to(system, &file, (out, &name), &input, limit)
 }
 
-fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> Result<u8, String> {
+fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> anyhow::Result<u8> {
     let recorded = rundir::read(system, dir)?;
     if recorded.outcome.verdict == Verdict::Valid {
         outln!("{}", recorded.scenario.headline());
@@ -956,7 +964,7 @@ struct FailingRun<T> {
 }
 
 impl<T> FailingRun<T> {
-    fn read(system: &impl System<Settings = T>, dir: &Path) -> Result<FailingRun<T>, String> {
+    fn read(system: &impl System<Settings = T>, dir: &Path) -> anyhow::Result<FailingRun<T>> {
         let recorded = rundir::read(system, dir)?;
         Ok(FailingRun {
             scenario: recorded.scenario,
@@ -970,8 +978,8 @@ impl<T> FailingRun<T> {
 
 impl FailureArgs {
     /// Fails if writing a scenario to `out` would change the run, or destroy another kind of file.
-    fn check_replaceable(&self, system: &impl System, out: &Path) -> Result<(), String> {
-        let reject = |why| Err(format!("{}: {why}; choose another --out", out.display()));
+    fn check_replaceable(&self, system: &impl System, out: &Path) -> anyhow::Result<()> {
+        let reject = |why| Err(anyhow!("{}: {why}; choose another --out", out.display()));
         if [self.dir.as_deref(), system.file()]
             .into_iter()
             .flatten()
@@ -993,7 +1001,7 @@ impl FailureArgs {
         reject("this file exists, and is not a scenario")
     }
 
-    fn load<S: System>(&self, system: &S) -> Result<FailingRun<S::Settings>, String> {
+    fn load<S: System>(&self, system: &S) -> anyhow::Result<FailingRun<S::Settings>> {
         if let Some(dir) = &self.dir {
             return FailingRun::read(system, dir);
         }
@@ -1015,7 +1023,7 @@ fn is_within(path: &Path, other: &Path) -> bool {
     matches!((path.canonicalize(), other.canonicalize()), (Ok(path), Ok(other)) if path.starts_with(&other))
 }
 
-fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
+fn run_shrink(system: &impl System, args: &ShrinkArgs) -> anyhow::Result<u8> {
     let input = args.failure.load(system)?;
     let name = format!("shrunk-{}", input.name);
     let out = match &args.out {
@@ -1049,9 +1057,9 @@ fn shrink_to<S: System>(
     (runs, name): (&Path, &str),
     input: &FailingRun<S::Settings>,
     limit: Limit,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let origin = &input.origin;
-    let named = |error| String::from(Error::output_file(out, error));
+    let named = |error| Error::output_file(out, error);
     output::create_parents(out).map_err(named)?;
     let keep = |text: &str| fs::write(out, text).map_err(named);
     // Check that `out` is writable without truncating it, because it may be the file from which the
@@ -1097,7 +1105,7 @@ fn shrink_with_bar<S: System>(
     scenario: &Scenario<S::Settings>,
     limit: Limit,
     on_smaller: impl Fn(&shrink::Shrunk<S::Settings>),
-) -> Result<shrink::Shrunk<S::Settings>, String> {
+) -> anyhow::Result<shrink::Shrunk<S::Settings>> {
     let bar = ProgressBar::no_length();
     let template = "{elapsed}, {pos} runs{msg}";
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
@@ -1124,37 +1132,40 @@ fn shrink_with_bar<S: System>(
     shrunk
 }
 
-fn read_scenario(system: &impl System, path: &Path) -> Result<ScenarioFile, String> {
-    let at_path = |what: String| format!("{}: {what}", path.display());
-    let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
-    let meta = fs::metadata(path).map_err(|e| at_path(format!("{e}; {hint}")))?;
-    if meta.len() > SCENARIO_BYTES_MAX {
-        let long = format!("larger than {SCENARIO_BYTES_MAX} bytes");
-        return Err(at_path(format!("{long}; {hint}")));
-    }
-    let text = fs::read_to_string(path).map_err(|e| at_path(format!("{e}; {hint}")))?;
-    let file = ScenarioFile::parse(&text).map_err(|e| at_path(e.to_string()))?;
-    if file.is_empty() {
+fn read_scenario(system: &impl System, path: &Path) -> anyhow::Result<ScenarioFile> {
+    let read = || {
+        let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
+        let with_hint = |error| anyhow!("{error}; {hint}");
+        let bytes = fs::metadata(path).map_err(with_hint)?.len();
+        ensure!(
+            bytes <= SCENARIO_BYTES_MAX,
+            "larger than {SCENARIO_BYTES_MAX} bytes; {hint}"
+        );
+        let text = fs::read_to_string(path).map_err(with_hint)?;
+        let file = ScenarioFile::parse(&text)?;
         // An empty file is more likely truncated than intended.
-        let hint = "set at least one key, or omit --scenario";
-        return Err(at_path(format!("the file sets no value; {hint}")));
-    }
-    system.check_file(&file).map_err(at_path)?;
-    Ok(file)
+        ensure!(
+            !file.is_empty(),
+            "the file sets no value; set at least one key, or omit --scenario"
+        );
+        system.check_file(&file)?;
+        Ok(file)
+    };
+    read().with_context(|| path.display().to_string())
 }
 
 /// The file itself, or every `.toml` file of a directory, sorted by name.
-fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
+fn files_of(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_path_buf()]);
     }
     let name = path.display();
-    let entries = fs::read_dir(path).map_err(|error| format!("{name}: {error}"))?;
+    let entries = fs::read_dir(path).with_context(|| name.to_string())?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
     files.sort();
     if files.is_empty() {
-        return Err(format!("{name}: no .toml file in this directory"));
+        bail!("{name}: no .toml file in this directory");
     }
     Ok(files)
 }

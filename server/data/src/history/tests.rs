@@ -52,6 +52,7 @@ fn error_of(snapshot: u64, corrupt: &[u64], logs: &[(u64, Vec<u8>)]) -> String {
     }
     read_apache(dir.path(), dir.path(), ReadOptions::default(), false)
         .err()
+        .map(|error| format!("{error:#}"))
         .unwrap_or_default()
 }
 
@@ -161,7 +162,7 @@ impl Apache {
         fs::write(self.file("log", first), out.finish()).expect("writes");
     }
 
-    fn import(&self, until: Option<&str>, accept_loss: bool) -> Result<Database, String> {
+    fn import(&self, until: Option<&str>, accept_loss: bool) -> anyhow::Result<Database> {
         let until = until.map(|text| text.parse::<Until>().expect("is valid"));
         let dir = self.dir.path();
         read_apache(dir, dir, ReadOptions { until, accept_loss }, false)
@@ -181,7 +182,7 @@ impl Apache {
             let names = tree.child_names(tree.get("/").expect("there is a root"));
             names.concat().replace("zookeeper", "")
         });
-        names.unwrap_or_else(|error| error)
+        names.unwrap_or_else(|error| format!("{error:#}"))
     }
 }
 

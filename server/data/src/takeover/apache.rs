@@ -1,7 +1,8 @@
 //! Finds the files and the process of the Apache ZooKeeper server that a takeover replaces.
 
-use super::{at, is_fence};
-use crate::APACHE_DIR;
+use super::is_fence;
+use crate::{APACHE_DIR, at};
+use anyhow::bail;
 use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_runtime::Runtime;
@@ -39,7 +40,7 @@ struct DataFile {
 }
 
 /// ZooKeeper's files that are named `PREFIX.ZXID`, in ascending order of their zxids.
-fn files(dir: &Path, prefix: &str) -> Result<Vec<DataFile>, String> {
+fn files(dir: &Path, prefix: &str) -> anyhow::Result<Vec<DataFile>> {
     let entries = match dir.read_dir() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(|error| at(dir, error))?,
@@ -67,13 +68,13 @@ fn files(dir: &Path, prefix: &str) -> Result<Vec<DataFile>, String> {
 
 /// True if there is a transaction log. Snapshots without a log are not taken over, because they
 /// lack the most recent writes, and the log is probably missing only because `dataLogDir` is wrong.
-pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
+pub fn has_log(cfg: &ZooCfg) -> anyhow::Result<bool> {
     Ok(!files(&log_dir(cfg), "log")?.is_empty())
 }
 
 /// The highest zxid in the snapshots' file names, or zero if there is none. Zxids with counter 0
 /// are skipped, because they mark the start of an epoch and are not transactions.
-pub fn last_snapshot(cfg: &ZooCfg) -> Result<Zxid, String> {
+pub fn last_snapshot(cfg: &ZooCfg) -> anyhow::Result<Zxid> {
     let mut zxids = files(&dir(cfg), "snapshot")?
         .into_iter()
         .map(|file| file.zxid);
@@ -81,14 +82,14 @@ pub fn last_snapshot(cfg: &ZooCfg) -> Result<Zxid, String> {
 }
 
 /// True if there is a transaction log or a snapshot.
-pub fn has_files(cfg: &ZooCfg) -> Result<bool, String> {
+pub fn has_files(cfg: &ZooCfg) -> anyhow::Result<bool> {
     Ok(has_log(cfg)? || !files(&dir(cfg), "snapshot")?.is_empty())
 }
 
 /// Text that changes when ZooKeeper stores a transaction, a snapshot or an epoch, but not when it
 /// purges old files or when the files are copied. The newest log is checksummed, because logs are
 /// preallocated and a write need not change their size.
-pub fn fingerprint(cfg: &ZooCfg) -> Result<String, String> {
+pub fn fingerprint(cfg: &ZooCfg) -> anyhow::Result<String> {
     let mut text = String::new();
     if let Some(log) = files(&log_dir(cfg), "log")?.pop() {
         let checksum = compute_checksum(&log.path).map_err(|error| at(&log.path, error))?;
@@ -107,7 +108,7 @@ pub fn fingerprint(cfg: &ZooCfg) -> Result<String, String> {
 
 /// Makes ZooKeeper's files durable. ZooKeeper does not fsync its snapshots, so a power failure could
 /// otherwise change the [`fingerprint`], which would discard an intact import.
-pub fn sync_files(cfg: &ZooCfg) -> Result<(), String> {
+pub fn sync_files(cfg: &ZooCfg) -> anyhow::Result<()> {
     let data = [files(&dir(cfg), "snapshot")?, files(&log_dir(cfg), "log")?];
     let paths = data.into_iter().flatten().map(|file| file.path);
     for path in paths.chain([dir(cfg).join("currentEpoch"), dir(cfg), log_dir(cfg)]) {
@@ -127,7 +128,7 @@ fn compute_checksum(path: &Path) -> io::Result<u32> {
 
 /// Waits up to `syncLimit` ticks until ZooKeeper's ports are free and no process writes to its log.
 /// Returns the bound ports.
-pub async fn wait_until_stopped(cfg: &ZooCfg) -> Result<Vec<Listener>, String> {
+pub async fn wait_until_stopped(cfg: &ZooCfg) -> anyhow::Result<Vec<Listener>> {
     let timeout = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
     let deadline = Instant::now() + timeout;
     let mut is_logged = false;
@@ -140,11 +141,11 @@ pub async fn wait_until_stopped(cfg: &ZooCfg) -> Result<Vec<Listener>, String> {
             Err((addr, error)) if error.kind() == io::ErrorKind::AddrInUse => {
                 format!("the address {addr} is in use")
             }
-            Err((addr, error)) => return Err(format!("cannot listen on {addr}: {error}")),
+            Err((addr, error)) => bail!("cannot listen on {addr}: {error}"),
         };
         if Instant::now() >= deadline {
             let hint = "stop Apache ZooKeeper, and start this server again";
-            return Err(format!("cannot take over, because {reason}: {hint}"));
+            bail!("cannot take over, because {reason}: {hint}");
         }
         if !std::mem::replace(&mut is_logged, true) {
             info!(%reason, "waiting for Apache ZooKeeper to stop");
@@ -171,7 +172,7 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
 
 /// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper
 /// server on other ports. Misses processes whose `/proc` entries this process cannot read.
-pub fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
+pub fn find_writer(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
     let identity = |file: &Metadata| (file.dev(), file.ino());
     let logs = files(&log_dir(cfg), "log")?;
     let logs: BTreeSet<_> = logs.iter().map(|file| identity(&file.metadata)).collect();

@@ -4,8 +4,8 @@
 //! standalone or not, reads every log that follows its snapshot, and exits at a wrong magic number.
 //! ZooKeeper's own files stay unchanged.
 
-use super::{TEMPORARY_FILE, at, read_text, roots, write_text};
-use crate::APACHE_DIR;
+use super::{TEMPORARY_FILE, read_text, roots, write_text};
+use crate::{APACHE_DIR, at};
 use gamekeeper_config::ZooCfg;
 use gamekeeper_tokio::disk::create_dir_durably;
 use std::fs::{self, File};
@@ -52,7 +52,7 @@ impl Stage {
 
 /// Reads the stage, or returns `None` if there is no fence. Unrecognised text counts as
 /// [`Stage::Imported`], which is the safe choice because it preserves all data.
-pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
+pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Stage>> {
     // Also look for the fence in `dataLogDir`, in case `dataDir` was lost.
     let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
     let text = texts.find_map(Result::transpose).transpose()?;
@@ -67,7 +67,7 @@ pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
 
 /// Writes the fence into `dataDir`, and then into a separate `dataLogDir`. A missing `version-2` is
 /// created, because ZooKeeper would otherwise start empty.
-pub fn write(cfg: &ZooCfg, stage: Stage) -> Result<(), String> {
+pub fn write(cfg: &ZooCfg, stage: Stage) -> anyhow::Result<()> {
     let text = format!("{}\n{EXPLANATION}", stage.name());
     for dir in roots(cfg).map(|root| root.join(APACHE_DIR)) {
         create_dir_durably(&dir)
@@ -97,7 +97,7 @@ fn remove_file(path: &Path) -> io::Result<()> {
 
 /// Removes the fence. The file in `dataDir` is removed last, because it records that there is a
 /// fence.
-pub fn remove(cfg: &ZooCfg) -> Result<(), String> {
+pub fn remove(cfg: &ZooCfg) -> anyhow::Result<()> {
     for dir in roots(cfg).rev().map(|root| root.join(APACHE_DIR)) {
         remove_from(&dir).map_err(|error| at(&dir, format!("cannot remove the fence: {error}")))?;
     }

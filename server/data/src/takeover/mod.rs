@@ -15,7 +15,8 @@ pub mod origin;
 
 pub use fence::is_fence;
 
-use crate::APACHE_DIR;
+use crate::{APACHE_DIR, at};
+use anyhow::{anyhow, bail};
 use fence::{FENCE_FILE, Stage};
 use gamekeeper_config::{ZooCfg, inherited, own_dir};
 use gamekeeper_core::base::Epoch;
@@ -51,7 +52,7 @@ const TEMPORARY_FILE: &str = "takeover.tmp";
 ///
 /// # Errors
 /// If the server must not start.
-pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
+pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
     let apache = cfg.data_dir.join(APACHE_DIR);
     let is_fenced = |root: &Path| root.join(APACHE_DIR).join(FENCE_FILE).exists();
     if !cfg.takes_over && !roots(cfg).any(is_fenced) {
@@ -62,12 +63,12 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         if stage.is_some() || !apache::has_files(cfg)? {
             return Ok(false);
         }
-        return Err(format!(
+        bail!(
             "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. To take \
              over ZooKeeper's data, move the directory `gamekeeper` out of dataDir and dataLogDir on every server. \
              To keep Gamekeeper's data, remove gamekeeper.takeover",
             apache.display()
-        ));
+        );
     }
     let has_log = apache::has_log(cfg)?;
     let is_due = match stage {
@@ -114,10 +115,10 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
 }
 
 /// Reads the files that a takeover would import, and returns a summary. ZooKeeper may be running.
-pub fn dry_run(cfg: &ZooCfg) -> Result<String, String> {
+pub fn dry_run(cfg: &ZooCfg) -> anyhow::Result<String> {
     if !apache::has_log(cfg)? {
         let dir = apache::log_dir(cfg);
-        return Ok(at(
+        return Ok(describe(
             &dir,
             "there is no transaction log to take over, but a majority of the voters must have a log. Check \
              dataLogDir. If this server has just received a snapshot, write to any znode so that ZooKeeper \
@@ -126,37 +127,39 @@ pub fn dry_run(cfg: &ZooCfg) -> Result<String, String> {
     }
     if manual_import(cfg)?.is_some() {
         let own = own_dir(&cfg.data_dir);
-        return Ok(at(&own, "the takeover will keep this manual import"));
+        return Ok(describe(&own, "the takeover will keep this manual import"));
     }
     let nodes = crate::count_nodes(cfg, &apache::dir(cfg), &apache::log_dir(cfg))?;
-    Ok(at(
+    Ok(describe(
         &apache::dir(cfg),
         format!("{nodes} nodes can be taken over"),
     ))
 }
 
 /// Rejects a `zoo.cfg` that lacks a setting from ZooKeeper's JVM flags, as far as they can be found.
-pub fn check_flags(cfg: &ZooCfg) -> Result<(), String> {
+pub fn check_flags(cfg: &ZooCfg) -> anyhow::Result<()> {
     let running = apache::find_writer(cfg)?;
-    inherited::check_scripts(cfg, inherited::DEBIAN_CFG.as_ref())
-        .and_then(|()| running.map_or(Ok(()), |pid| inherited::check_process(cfg, &pid)))
-        .map_err(|error| error.to_string())
+    inherited::check_scripts(cfg, inherited::DEBIAN_CFG.as_ref())?;
+    if let Some(pid) = running {
+        inherited::check_process(cfg, &pid)?;
+    }
+    Ok(())
 }
 
 /// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old
 /// voters.
-fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
+fn check_membership(cfg: &ZooCfg) -> anyhow::Result<()> {
     if !cfg.may_bootstrap {
         let why = "cannot take over Apache ZooKeeper's data, because this server may not create an ensemble";
-        return Err(format!("{why}: remove gamekeeper.bootstrap=false"));
+        bail!("{why}: remove gamekeeper.bootstrap=false");
     }
     let epoch = cfg.data_dir.join(APACHE_DIR).join("currentEpoch");
     if cfg.is_standalone() && epoch.exists() && cfg.data_dir.join("myid").exists() {
-        return Err(format!(
+        bail!(
             "{} shows that Apache ZooKeeper ran in an ensemble, but zoo.cfg lists no other server: add the \
              ensemble's server.N lines. If ZooKeeper last ran standalone, delete that file",
             epoch.display()
-        ));
+        );
     }
     let Some(path) = cfg.path.as_ref().filter(|_| cfg.may_reconfigure) else {
         return Ok(());
@@ -169,19 +172,19 @@ fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
     };
     let lines = read_text(&next)?.unwrap_or_default();
     if lines.lines().any(|line| adds_voter(line) == Some(true)) {
-        return Err(format!(
+        bail!(
             "{} holds a reconfiguration that adds voters and may have been committed: run Apache ZooKeeper until \
              the `config` command of zkCli.sh shows the same members as this server's server.N lines. If they \
              already match, delete the .dynamic.next file",
             next.display()
-        ));
+        );
     }
     Ok(())
 }
 
 /// Fences Apache ZooKeeper's files and imports them. Call this only if [`is_due`].
 #[tokio::main(flavor = "current_thread")]
-pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
     // A ZooKeeper process that has already read its files does not see the fence. It fails to bind
     // these ports instead.
     let _ports = apache::wait_until_stopped(cfg).await?;
@@ -200,8 +203,8 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     drop(reset(cfg)?);
     info!(dir = %apache::dir(cfg).display(), "fenced Apache ZooKeeper's data");
     import(cfg, store).await.map_err(|error| {
-        format!(
-            "{error}. The takeover is unfinished: fix the cause and start the server again. If a majority of the \
+        anyhow!(
+            "{error:#}. The takeover is unfinished: fix the cause and start the server again. If a majority of the \
              voters has intact data, you can instead move this server's log.* files out of {APACHE_DIR}. Otherwise, \
              see docs/operating/stalled-migration.md"
         )
@@ -210,7 +213,7 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
 
 /// Returns the origin of the manual import if that import is *behind*: it may lack writes that the
 /// local ZooKeeper server has acknowledged, for example because it came from a lagging server.
-fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
+fn origin_if_behind(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
     let Some(origin) = origin::read(cfg)?.filter(|_| crate::has_data(cfg)) else {
         return Ok(None);
     };
@@ -228,20 +231,20 @@ fn origin_if_behind(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
 }
 
 /// ZooKeeper's `currentEpoch`. A corrupt file counts as the highest epoch.
-fn apache_epoch(cfg: &ZooCfg) -> Result<u32, String> {
+fn apache_epoch(cfg: &ZooCfg) -> anyhow::Result<u32> {
     let text = read_text(&apache::dir(cfg).join("currentEpoch"))?;
     Ok(text.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX)))
 }
 
 /// True if the imported data was written by Gamekeeper after the takeover. Its epoch is then far
 /// above ZooKeeper's, and elections alone cannot raise the epoch that far.
-fn is_after_takeover(cfg: &ZooCfg, origin: &Origin) -> Result<bool, String> {
+fn is_after_takeover(cfg: &ZooCfg, origin: &Origin) -> anyhow::Result<bool> {
     let known = apache_epoch(cfg)?.max(apache::last_snapshot(cfg)?.epoch().0);
     Ok(origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX))
 }
 
 /// Marks a manual import as incomplete if it is [behind](origin_if_behind).
-fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
+fn demote_if_behind(cfg: &ZooCfg) -> anyhow::Result<()> {
     let Some(mut origin) = origin_if_behind(cfg)? else {
         return Ok(());
     };
@@ -255,16 +258,16 @@ fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
 pub async fn import_manually(
     cfg: &ZooCfg,
     options: crate::ReadOptions,
-    import: impl Future<Output = Result<String, String>>,
-) -> Result<String, String> {
+    import: impl Future<Output = anyhow::Result<String>>,
+) -> anyhow::Result<String> {
     // Tolerate unreadable ZooKeeper directories, because the import may not need them.
     if let Err(error) = apache::sync_files(cfg) {
-        warn!(%error, "cannot make the files of Apache ZooKeeper durable");
+        warn!(error = %format_args!("{error:#}"), "cannot make the files of Apache ZooKeeper durable");
     }
     let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
     let report = import.await?;
     // A finished takeover does not run again, so check here whether this import is behind.
-    if fence::read(cfg) == Ok(Some(Stage::Imported)) {
+    if matches!(fence::read(cfg), Ok(Some(Stage::Imported))) {
         demote_if_behind(cfg)?;
         if let Some(origin) = origin::read(cfg)?
             && !is_after_takeover(cfg, &origin)?
@@ -282,13 +285,13 @@ pub async fn import_manually(
         write_text(&file, "").map_err(|error| at(&file, error))?;
     }
     let own = own_dir(&cfg.data_dir);
-    mirrored::write(&own, MANUAL_FILE, &[fingerprint + "\n"]).map_err(|error| error.to_string())?;
+    mirrored::write(&own, MANUAL_FILE, &[fingerprint + "\n"])?;
     Ok(report)
 }
 
 /// The fingerprint of ZooKeeper's files, if this server has a manual import. Fails if they have
 /// changed since, because that import may lack acknowledged writes.
-fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
+fn manual_import(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
     let own = own_dir(&cfg.data_dir);
     if !crate::has_data(cfg) || TokioDisk::has_incomplete_import(&own) {
         return Ok(None);
@@ -296,7 +299,7 @@ fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
     if !mirrored::exists(&own, MANUAL_FILE).map_err(|error| at(&own, error))? {
         return Ok(None);
     }
-    let copies = mirrored::read(&own, MANUAL_FILE).map_err(|error| error.to_string())?;
+    let copies = mirrored::read(&own, MANUAL_FILE)?;
     let fingerprint = apache::fingerprint(cfg)?;
     if !copies.contains(&vec![format!("{fingerprint}\n")]) {
         return Err(at(
@@ -310,7 +313,7 @@ fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
 }
 
 /// Fences a server that has no transaction log to import. It must get its data from its peers.
-fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
+fn fence_without_import(cfg: &ZooCfg) -> anyhow::Result<()> {
     let is_incomplete = TokioDisk::has_incomplete_import(&own_dir(&cfg.data_dir));
     if is_incomplete && fence::read(cfg)?.is_some() {
         drop(reset(cfg)?);
@@ -328,7 +331,7 @@ fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
     finish(cfg, &apache::fingerprint(cfg)?)
 }
 
-async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+async fn import(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
     let fingerprint = apache::fingerprint(cfg)?;
     let logs = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
     let options = crate::ReadOptions::default();
@@ -350,7 +353,7 @@ async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     Ok(())
 }
 
-fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
+fn finish(cfg: &ZooCfg, fingerprint: &str) -> anyhow::Result<()> {
     apache::sync_files(cfg)?;
     let file = imported_file(cfg);
     write_text(&file, fingerprint).map_err(|error| at(&file, error))?;
@@ -358,14 +361,14 @@ fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
 }
 
 /// Deletes the import and lifts the fence. If interrupted, it can be repeated.
-pub fn undo(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
+pub fn undo(cfg: &ZooCfg, accepts_loss: bool) -> anyhow::Result<String> {
     let dir = apache::dir(cfg);
     let Some(stage) = fence::read(cfg)? else {
         if has_joined(cfg) {
             return Err(cannot_undo(JOINED));
         }
         require_log(cfg, accepts_loss)?;
-        return Ok(at(&dir, "not fenced, so there is nothing to undo"));
+        return Ok(describe(&dir, "not fenced, so there is nothing to undo"));
     };
     if stage == Stage::Imported && !imported_file(cfg).exists() {
         return Err(cannot_undo(&format!(
@@ -384,17 +387,17 @@ pub fn undo(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
         // Only the lock file is left. The directory itself may be a mount point.
         let _kept = remove_files(&own, |_| true).and_then(|()| fs::remove_dir(&own));
     }
-    Ok(at(&dir, "lifted the fence and deleted the import"))
+    Ok(describe(&dir, "lifted the fence and deleted the import"))
 }
 
 /// Lifts the fence on a server that may have joined an epoch, and moves Gamekeeper's files aside.
 /// ZooKeeper's files are kept, because this server may be the only member of a future ZooKeeper
 /// quorum that has the last writes. If interrupted, the undo can be repeated.
-pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, String> {
+pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> anyhow::Result<String> {
     require_log(cfg, accepts_loss)?;
     crate::become_owner(cfg)?;
     let _lock = lock(cfg)?;
-    let mut report = at(&apache::dir(cfg), "lifted the fence");
+    let mut report = describe(&apache::dir(cfg), "lifted the fence");
     for root in roots(cfg) {
         let own = own_dir(root);
         let mut files = own.read_dir().into_iter().flatten().flatten();
@@ -415,7 +418,7 @@ pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> Result<String, S
 /// Fails if ZooKeeper has lost its files here. A ZooKeeper voter without its log could help to
 /// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
 /// must not count this server among those on which the undo succeeded.
-fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
+fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> anyhow::Result<()> {
     let dir = apache::dir(cfg);
     let log_dir = apache::log_dir(cfg);
     let (path, why) = if cfg.has_several_voters() && !dir.join("currentEpoch").exists() {
@@ -448,8 +451,8 @@ fn require_log(cfg: &ZooCfg, accepts_loss: bool) -> Result<(), String> {
 }
 
 /// The error of an undo on a server whose ZooKeeper data may be outdated.
-fn cannot_undo(why: &str) -> String {
-    format!(
+fn cannot_undo(why: &str) -> anyhow::Error {
+    anyhow!(
         "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place. If the other voters that you can reach are \
          a majority, run this command on each of them without --majority-undone.\n\
          * If it succeeds on more than half of all voters: Gamekeeper has committed no write. Repeat the command \
@@ -461,18 +464,18 @@ fn cannot_undo(why: &str) -> String {
 
 const JOINED: &str = "this server has joined an epoch";
 
-fn lock(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+fn lock(cfg: &ZooCfg) -> anyhow::Result<DirectoryLock> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
     lock.map_err(|error| match error.kind() {
-        io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),
+        io::ErrorKind::ResourceBusy => anyhow!("{error}: stop it first"),
         _ => at(&dir, error),
     })
 }
 
 /// Resets the fence to [`Stage::Fenced`], and deletes Gamekeeper's files.
-fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+fn reset(cfg: &ZooCfg) -> anyhow::Result<DirectoryLock> {
     let lock = lock(cfg)?;
     if has_joined(cfg) {
         return Err(cannot_undo(JOINED));
@@ -535,12 +538,12 @@ fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
     iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
 }
 
-fn at(path: &Path, what: impl Display) -> String {
+fn describe(path: &Path, what: impl Display) -> String {
     format!("{}: {what}", path.display())
 }
 
 /// The content of a file, or `None` if it does not exist.
-fn read_text(path: &Path) -> Result<Option<String>, String> {
+fn read_text(path: &Path) -> anyhow::Result<Option<String>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

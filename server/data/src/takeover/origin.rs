@@ -5,7 +5,8 @@
 //! it.
 
 use super::fence::{self, Stage};
-use super::{apache, at, has_joined};
+use super::{apache, has_joined};
+use crate::at;
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::{Epoch, Zxid};
 use gamekeeper_core::replication::zab::status::{Origin, Position};
@@ -32,7 +33,7 @@ pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
 /// The origin is zero (epoch 0, zxid 0) if the server has fenced ZooKeeper's files but has no
 /// imported data. A server without such files may have mounted the wrong disk, so it reports no
 /// origin and can only join an ensemble.
-pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
+pub fn reported(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
     let stored = read(cfg)?;
     if stored.is_some() || !cfg.takes_over {
         return Ok(stored);
@@ -42,7 +43,7 @@ pub fn reported(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
 }
 
 /// The origin of this server's data, if that is an import.
-pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
+pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
     let dir = own_dir(&cfg.data_dir);
     if !mirrored::exists(&dir, ORIGIN_FILE).map_err(|error| at(&dir, error))? {
         return Ok(None);
@@ -78,6 +79,6 @@ pub fn read(cfg: &ZooCfg) -> Result<Option<Origin>, String> {
             "both copies are corrupt or unreadable: move the directory `gamekeeper` out of dataDir and \
              dataLogDir, and repeat the import",
         )),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(error.into()),
     }
 }

@@ -10,12 +10,13 @@ mod session;
 mod stub;
 
 use crate::commands::export::check_replay;
+use crate::commands::output::print;
 use crate::commands::system::Executables;
 use crate::run::replay_options::{DebugLink, ReplayOptions};
 use agent::{Agent, Cause, Role};
 use choice::Selection;
 use gamekeeper_linux::source::Tree;
-use gamekeeper_reports::cli::{print, print_error};
+use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::{Keep, rundir};
 use gamekeeper_world::lock;

@@ -2,6 +2,7 @@
 
 use super::Explorer;
 use crate::commands::system::Executables;
+use anyhow::bail;
 use gamekeeper_runner::System;
 use gamekeeper_runner::cli::{BatchArgs, report_batch};
 use gamekeeper_runner::search::search;
@@ -24,10 +25,10 @@ pub struct Arguments {
 
 impl Arguments {
     /// Searches, and returns the exit code.
-    pub fn explore(&self, system: &mut Executables) -> Result<u8, String> {
+    pub fn explore(&self, system: &mut Executables) -> anyhow::Result<u8> {
         if system.compose.as_ref().is_some_and(|it| it.spares_servers) {
             let why = "`explore` injects only kills and disk faults, which are off for an Antithesis set-up";
-            return Err(format!("{why}; add --all-faults"));
+            bail!("{why}; add --all-faults");
         }
         self.batch.share_start_time(system);
         let seed = self.seed;

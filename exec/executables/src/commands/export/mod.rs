@@ -6,6 +6,7 @@ mod report;
 mod script;
 mod workload;
 
+use crate::commands::output::print;
 use crate::commands::system::Executables;
 use crate::run::directory::{at, clear, create_empty, remove};
 use crate::run::history::{self, JsonHistory};
@@ -13,7 +14,6 @@ use crate::run::recorder::{Recorder, State};
 use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
 use gamekeeper_linux::inputs::is_listing;
-use gamekeeper_reports::cli::print;
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
 use gamekeeper_runner::{Keep, Run, System};
