@@ -230,7 +230,9 @@ impl Summary {
             Some(_) => &[State::Down, State::Running, State::Leading],
             None => State::VARIANTS,
         };
-        let legend = (states.iter()).map(|state| format!("{} {}", letter(*state), state.name()));
+        let legend = states
+            .iter()
+            .map(|state| format!("{} {}", letter(*state), state.name()));
         *out += &format!("\nservers     ({})\n", Vec::from_iter(legend).join("  "));
         for server in &self.servers {
             let observer = if server.observer { " (observer)" } else { "" };
@@ -411,7 +413,9 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
         let RecordKind::Invoke { name, class, .. } = &record.kind else {
             continue;
         };
-        let at_server = (record.server).map(|server| (server, format!("s{server} {class}")));
+        let at_server = record
+            .server
+            .map(|server| (server, format!("s{server} {class}")));
         for name in [(0, name.clone())].into_iter().chain(at_server) {
             let [completed, unknown] = rows.entry(name).or_default();
             let times = match operation.completion {

@@ -731,7 +731,9 @@ mod tests {
 
     fn timeline(dir: &Directory) -> String {
         let lanes = dir.lanes();
-        let timeline: Vec<TimelineEntry> = (lanes.timeline.iter())
+        let timeline: Vec<TimelineEntry> = lanes
+            .timeline
+            .iter()
             .map(|index| lanes.entries[*index].clone())
             .collect();
         lines(&timeline, &MachineNames::default())

@@ -90,7 +90,10 @@ impl Observed {
         self.paths
             .iter()
             .all(|(path, state)| observe(source, path) == *state)
-            && (self.listings.iter()).all(|(path, state)| observe_listing(source, path) == *state)
+            && self
+                .listings
+                .iter()
+                .all(|(path, state)| observe_listing(source, path) == *state)
     }
 }
 

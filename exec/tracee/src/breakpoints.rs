@@ -95,7 +95,9 @@ impl Process {
             modules: code.filter_map(load).collect(),
             has_new_code: false,
         };
-        (breakpoints.modules.iter())
+        breakpoints
+            .modules
+            .iter()
             .try_for_each(|it| self.patch(it, |site| (site.first_byte, INT3)))
     }
 

@@ -84,7 +84,11 @@ impl Process {
             files,
             origin,
         });
-        (process.tracer.processes.borrow_mut()).push(Rc::downgrade(&process));
+        process
+            .tracer
+            .processes
+            .borrow_mut()
+            .push(Rc::downgrade(&process));
         process
     }
 

@@ -121,7 +121,9 @@ impl Tracer {
 
     /// Makes threads yield in the loops that earlier attempts at the same run have found.
     pub fn yield_in(&self, loops: &[CountingLoop]) {
-        (self.loops.watches).replace(loops.iter().copied().map(Watch::new).collect());
+        self.loops
+            .watches
+            .replace(loops.iter().copied().map(Watch::new).collect());
     }
 
     /// True if yielding has let a thread leave the loop, which therefore polls.
@@ -310,7 +312,12 @@ impl Thread {
         }
         let sites = addresses(states, 1);
         let lengths = sites.iter().map(|site| (*site, states.len()));
-        (self.process.tracer.loops.cycle_steps.borrow_mut()).extend(lengths);
+        self.process
+            .tracer
+            .loops
+            .cycle_steps
+            .borrow_mut()
+            .extend(lengths);
         let registers = states.iter().map(|state| state.registers).collect();
         self.polling.wait = Some((Wait::Cycle { registers }, sites.into()));
         Ok(Stop::Spinning)

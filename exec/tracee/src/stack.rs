@@ -101,7 +101,7 @@ impl Process {
     }
 
     fn locate_among(&self, regions: &[Region], address: u64) -> Location {
-        (self.locate_in_file(regions, address)).unwrap_or(Location {
+        self.locate_in_file(regions, address).unwrap_or(Location {
             address,
             file: None,
             contents: None,

@@ -112,7 +112,9 @@ impl Thread {
             Register::FS => Some(self.registers.fs_base),
             Register::GS => Some(self.registers.gs_base),
             _ if register.is_segment_register() => Some(0),
-            _ => (register.is_gpr()).then(|| self.integers()[register.full_register().number()]),
+            _ => register
+                .is_gpr()
+                .then(|| self.integers()[register.full_register().number()]),
         }
     }
 

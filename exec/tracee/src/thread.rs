@@ -367,7 +367,8 @@ impl Thread {
         if request.flags & libc::MAP_FIXED != 0 {
             self.process.release_code(request.address, request.len)?;
         }
-        (self.process).write(stub::SCRATCH, (path_of(file) + "\0").as_bytes())?;
+        self.process
+            .write(stub::SCRATCH, (path_of(file) + "\0").as_bytes())?;
         let access = if request.is_writable {
             libc::O_RDWR
         } else {
@@ -455,7 +456,10 @@ impl Thread {
         if self.process.pid().is_ok_and(|leader| leader != self.tid) {
             // Ignore the error: `exit` does not return, so `inject` always fails.
             let _ = self.inject(libc::SYS_exit, [0; 6]);
-            (self.process.threads.borrow_mut()).retain(|tid| *tid != self.tid);
+            self.process
+                .threads
+                .borrow_mut()
+                .retain(|tid| *tid != self.tid);
         }
     }
 
@@ -491,7 +495,8 @@ impl Thread {
         self.move_signal_frame(interrupted)?;
         self.polling.handlers += 1;
         let context = self.registers.rdx;
-        (self.process).write(context + SIGNAL_MASK_OFFSET, &saved_mask.to_le_bytes())
+        self.process
+            .write(context + SIGNAL_MASK_OFFSET, &saved_mask.to_le_bytes())
     }
 
     /// Executes the requested `rt_sigreturn`, and returns the signal mask from the frame.

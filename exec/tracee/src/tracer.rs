@@ -118,7 +118,9 @@ impl Tracer {
         setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
         let tick = start_ticks()?;
         let clock_file = Tracer::memory_file()?;
-        (clock_file.set_len(PAGE_BYTES.get() as u64)).map_err(errno_of)?;
+        clock_file
+            .set_len(PAGE_BYTES.get() as u64)
+            .map_err(errno_of)?;
         let empty_program = stub::create_empty_program()?;
         let cpu = pin_to_least_used_cpu()?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;

@@ -63,7 +63,10 @@ struct Entry(
 impl Diagram {
     pub fn of(run: &Run, lanes: &Lanes) -> Diagram {
         let rows = Rows::of(run, lanes);
-        let (origins, entries): (Vec<usize>, _) = (lanes.entries.iter().enumerate())
+        let (origins, entries): (Vec<usize>, _) = lanes
+            .entries
+            .iter()
+            .enumerate()
             .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
             .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, run)?)))
             .unzip();
@@ -110,7 +113,10 @@ impl Entry {
         } else {
             "routine"
         };
-        let to = (entry.to.iter()).filter_map(|(to, at)| Some((rows.find(*to)?, at.map(us))));
+        let to = entry
+            .to
+            .iter()
+            .filter_map(|(to, at)| Some((rows.find(*to)?, at.map(us))));
         let row = rows.find(entry.who)?;
         let mut text = truncate(&entry.text);
         if entry.topic == Topic::Datagram {

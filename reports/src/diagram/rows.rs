@@ -62,7 +62,7 @@ impl Rows {
         }
         let is_cited = |row: &Row| row.actors.iter().any(|actor| cited.contains(actor));
         clients.sort_by_key(|row| (!is_cited(row), row.actors[0]));
-        let servers = (lanes.servers.iter()).map(|lane| Row::of_server(lane, lanes));
+        let servers = lanes.servers.iter().map(|lane| Row::of_server(lane, lanes));
         let mut rows: Vec<Row> = servers.chain(clients).collect();
         if lanes.servers.len() > ORDERED_SERVERS_MAX {
             rows.sort_by_key(|row| !is_cited(row));
@@ -129,7 +129,10 @@ impl Row {
             text.extend(span.epoch.map(|epoch| format!(", {epoch_noun} {epoch}")));
             (state, Interval::new(span.from, span.until, text))
         });
-        let pauses = (lane.pauses.iter()).map(|(from, until)| (us(*from), us(*until)));
+        let pauses = lane
+            .pauses
+            .iter()
+            .map(|(from, until)| (us(*from), us(*until)));
         Row {
             spans: spans.collect(),
             pauses: pauses.collect(),
@@ -150,7 +153,9 @@ impl Row {
             Actor::Machine(_) => format!("{}: ", lanes.names.label(client.owner)),
             Actor::Client(_) | Actor::Server(_) => String::new(),
         };
-        let operations = (client.processes.iter())
+        let operations = client
+            .processes
+            .iter()
             .flat_map(|lane| &lane.operations)
             .map(|op| (us(op.from), us(op.until), op.completion.name()));
         let actors = [client.owner].into_iter().chain(numbers.map(Actor::Client));

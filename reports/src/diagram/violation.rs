@@ -120,7 +120,9 @@ impl Violation {
 
     /// Returns a time range that contains all marks and the stall. The script adds a margin.
     fn choose_window(&self, lanes: &Lanes) -> (f64, f64) {
-        let mut times: Vec<f64> = (self.marks.iter())
+        let mut times: Vec<f64> = self
+            .marks
+            .iter()
             .flat_map(|mark| [us(mark.place.from), us(mark.place.until)])
             .chain(self.stall.iter().flat_map(|it| [it.from, it.until]))
             .collect();
@@ -239,7 +241,9 @@ mod tests {
     #[test]
     fn cited_operations_are_labelled_joined_and_in_view() {
         let shown = violation(vec!["why".into(), record(4), record(1), record(2)]);
-        let numbers: Vec<Vec<_>> = (shown.marks.iter())
+        let numbers: Vec<Vec<_>> = shown
+            .marks
+            .iter()
             .map(|mark| mark.lines.iter().map(|line| line.number).collect())
             .collect();
         assert_eq!(numbers, [[None, Some(1)], [Some(2), Some(3)]]);

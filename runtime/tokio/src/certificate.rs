@@ -51,7 +51,9 @@ impl Certificate {
             .subject()
             .iter()
             .filter(|attribute| uses_common_name && attribute.oid == COMMON_NAME);
-        let last = (names.last()).and_then(|name| crate::subject::text(&name.value));
+        let last = names
+            .last()
+            .and_then(|name| crate::subject::text(&name.value));
         Ok(last.into_iter().map(String::from).collect())
     }
 

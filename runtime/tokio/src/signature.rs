@@ -206,7 +206,8 @@ pub(crate) fn signing_key(key: &PrivateKeyDer<'_>) -> Result<Arc<dyn SigningKey>
     };
     let loaded = match completed {
         Some(key) => any_supported_type(&PrivateKeyDer::Pkcs8(key.as_bytes().into())).ok(),
-        None => (p521::SecretKey::from_der(der).ok())
+        None => p521::SecretKey::from_der(der)
+            .ok()
             .map(|key| Arc::new(P521Key(key.into())) as Arc<dyn SigningKey>),
     };
     loaded.ok_or_else(|| format!("the private key is not supported: {SUPPORTED_KEYS}"))

@@ -353,7 +353,9 @@ fn parse_key(files: &TlsFiles, store: &Store, source: &Source) -> Result<Certifi
 
 fn usable_suites(suites: &Suites, key: &CertifiedKey) -> Suites {
     let mut usable = suites.clone();
-    (usable.0).retain(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
+    usable
+        .0
+        .retain(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
     usable
 }
 
@@ -503,7 +505,7 @@ impl Connection {
             let next = match &mut self.state {
                 State::Accepted(accepted) => {
                     let mut first = [0];
-                    ready!((accepted.stream).poll_peek(cx, &mut ReadBuf::new(&mut first)))?;
+                    ready!(accepted.stream.poll_peek(cx, &mut ReadBuf::new(&mut first)))?;
                     let State::Accepted(Accepted {
                         stream,
                         tls,

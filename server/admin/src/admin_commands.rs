@@ -145,7 +145,9 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
     match command {
         "configuration" => {
             let conf = cfg.conf(dir_sizes(cfg));
-            let settings = (conf.lines()).take_while(|line| !line.starts_with("membership"));
+            let settings = conf
+                .lines()
+                .take_while(|line| !line.starts_with("membership"));
             settings
                 .filter_map(|line| setting(line, snake_case))
                 .collect()

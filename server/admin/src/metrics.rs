@@ -226,7 +226,9 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         let learners = zab.synced_learners();
         let observers = learners.iter().filter(|learner| learner.observer).count();
         let voting = learners.iter().filter(|learner| learner.voting).count();
-        let led_ms = (measured.leading_since).map_or(0, |since| now.mono.ms_since(since));
+        let led_ms = measured
+            .leading_since
+            .map_or(0, |since| now.mono.ms_since(since));
         gauges.extend([
             ("learners", json!(learners.len())),
             ("synced_followers", json!(voting)),

@@ -44,7 +44,9 @@ pub(crate) fn kerberos(text: &str, section: &str) -> Result<Option<BTreeMap<Stri
 pub(crate) fn options(text: &str, section: &str) -> Result<Option<BTreeMap<String, String>>> {
     let expanded = |(key, (line, value)): (_, (_, String))| Ok((key, expand(line, &value)?));
     let options = read(text)?.remove(section);
-    (options.map(|options| options.into_iter().map(expanded).collect())).transpose()
+    options
+        .map(|options| options.into_iter().map(expanded).collect())
+        .transpose()
 }
 
 /// Options by key, each with its line.

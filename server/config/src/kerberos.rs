@@ -40,10 +40,10 @@ impl KerberosCfg {
                 "{jaas}: Krb5LoginModule has no keytab: add keyTab=\"PATH\""
             ));
         };
-        let keytab = (keytab
+        let keytab = keytab
             .strip_prefix("FILE:")
-            .or(keytab.strip_prefix("file:")))
-        .unwrap_or(keytab);
+            .or(keytab.strip_prefix("file:"))
+            .unwrap_or(keytab);
         // An empty value means that there are no rules, not that the default applies.
         let key = "security.auth_to_local";
         let rules = match file.take_even_if_empty(key) {

@@ -77,7 +77,8 @@ impl StoreDirs {
     /// The paths of the finished files, by name. A directory that cannot be listed counts as empty.
     fn files(&self) -> BTreeMap<String, PathBuf> {
         let files = self.dirs().flat_map(|dir| dir.read_dir()).flatten();
-        (files.flatten())
+        files
+            .flatten()
             .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
             .filter(|(name, _)| !name.starts_with('.') && !name.ends_with(".tmp"))
             .filter(|(name, _)| !name.starts_with(CORRUPT_PREFIX))
@@ -240,8 +241,10 @@ impl StoreDirs {
     fn check_space(&self, within: &Path) -> io::Result<()> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|found| found.dev());
         let is_shared = self.dirs().any(|dir| device(dir) == device(within));
-        let Some(volume) =
-            (File::open(within).and_then(|dir| volume_of(&dir)).ok()).filter(|_| is_shared)
+        let Some(volume) = File::open(within)
+            .and_then(|dir| volume_of(&dir))
+            .ok()
+            .filter(|_| is_shared)
         else {
             return Ok(());
         };

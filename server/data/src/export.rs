@@ -84,7 +84,9 @@ pub async fn export(
     if let Some(stored) = data.database.configuration().map(|last| last.roles())
         && !cfg.servers.is_empty()
         && stored
-            != (cfg.servers.iter())
+            != cfg
+                .servers
+                .iter()
                 .map(|(id, line)| (*id, line.observes))
                 .collect()
     {

@@ -252,7 +252,11 @@ pub async fn import(
 
 /// True if the ensemble has another voter, whose import could replace this server's import.
 fn has_other_voter(cfg: &ZooCfg) -> bool {
-    !cfg.is_standalone() && (cfg.servers.iter()).any(|(id, it)| *id != cfg.me && !it.observes)
+    !cfg.is_standalone()
+        && cfg
+            .servers
+            .iter()
+            .any(|(id, it)| *id != cfg.me && !it.observes)
 }
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.

@@ -184,7 +184,10 @@ impl<'a> State<'a> {
     /// nodes of unknown sessions. If a lock holder's session is missing on one server, that
     /// server's checksum therefore differs from the others.
     pub fn checksum(&self) -> u64 {
-        let lost = (self.ephemerals.iter()).filter(|(owner, _)| !self.sessions.contains(**owner));
+        let lost = self
+            .ephemerals
+            .iter()
+            .filter(|(owner, _)| !self.sessions.contains(**owner));
         let lost = lost.flat_map(|(_, paths)| paths);
         lost.map(|path| self.nodes[path].checksum(path))
             .fold(self.sums.checksum.0, u64::wrapping_sub)

@@ -91,7 +91,11 @@ impl fmt::Debug for ClientExchange {
 
 impl gssapi::Exchange for ClientExchange {
     fn step(&mut self, token: &[u8], wall_ms: i64) -> Result<gssapi::Step, gssapi::Rejection> {
-        match (self.acceptor.lock()).step(&mut self.exchange, token, wall_ms) {
+        match self
+            .acceptor
+            .lock()
+            .step(&mut self.exchange, token, wall_ms)
+        {
             Ok(Step::Challenge(token)) => Ok(gssapi::Step::Challenge(token.into())),
             Ok(Step::Authenticated(id)) => Ok(gssapi::Step::Authenticated(id)),
             Err(rejection) => Err(gssapi::Rejection {

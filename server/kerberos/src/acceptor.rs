@@ -132,7 +132,9 @@ impl Acceptor {
             }
             Stage::AwaitsChoice(context) => return self.finish(&context, token),
         };
-        let offer = (context.key).wrap(Sender::Acceptor, context.own_sequence, &OFFER);
+        let offer = context
+            .key
+            .wrap(Sender::Acceptor, context.own_sequence, &OFFER);
         exchange.0 = Stage::AwaitsChoice(context);
         Ok(Step::Challenge(offer))
     }
@@ -159,7 +161,9 @@ impl Acceptor {
         self.check_ticket(&ticket, &client, now_us)?;
 
         let session_key = ticket.key.to_key()?;
-        let authenticator = (request.authenticator).decrypt(&session_key, Usage::Authenticator);
+        let authenticator = request
+            .authenticator
+            .decrypt(&session_key, Usage::Authenticator);
         let authenticator = authenticator.ok_or_else(|| {
             Reason::Integrity.because(format!("the authenticator of {client} is corrupt"))
         })?;
@@ -299,7 +303,9 @@ impl Acceptor {
     /// Verifies the client's choice of a security layer. The authorization id that follows the
     /// choice is ignored, because the client can put any name there.
     fn finish(&self, context: &Context, token: &[u8]) -> Result<Step, Rejection> {
-        let choice = (context.key).unwrap(Sender::Initiator, context.client_sequence, token)?;
+        let choice = context
+            .key
+            .unwrap(Sender::Initiator, context.client_sequence, token)?;
         let client = &context.client;
         if !matches!(choice[..], [NO_LAYER, _, _, _, ..]) {
             let detail = format!("{client} requires a SASL security layer: use TLS instead");

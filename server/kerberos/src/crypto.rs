@@ -177,7 +177,9 @@ impl Key {
         };
         let counter = 1u32.to_be_bytes();
         let bits = (8 * length as u32).to_be_bytes();
-        let mut key = (self.kind).hmac(&self.bytes, &[&counter, &constant, &[0], &bits]);
+        let mut key = self
+            .kind
+            .hmac(&self.bytes, &[&counter, &constant, &[0], &bits]);
         key.truncate(length);
         key
     }
@@ -204,7 +206,9 @@ fn derive_with_aes(key: &[u8], constant: &[u8]) -> Vec<u8> {
     while derived.len() < key.len() {
         match Aes128::new_from_slice(key) {
             Ok(aes) => aes.encrypt_block(&mut block),
-            Err(_) => (Aes256::new_from_slice(key).expect(KEY_LENGTH)).encrypt_block(&mut block),
+            Err(_) => Aes256::new_from_slice(key)
+                .expect(KEY_LENGTH)
+                .encrypt_block(&mut block),
         }
         derived.extend_from_slice(&block);
     }
@@ -240,9 +244,9 @@ fn n_fold<const N: usize>(input: &[u8]) -> [u8; N] {
 fn encrypt_cts(key: &[u8], text: &mut [u8]) {
     let done = match CbcCs3::<Aes128>::new_from_slices(key, &ZERO_IV) {
         Ok(mode) => mode.encrypt(text),
-        Err(_) => {
-            (CbcCs3::<Aes256>::new_from_slices(key, &ZERO_IV).expect(KEY_LENGTH)).encrypt(text)
-        }
+        Err(_) => CbcCs3::<Aes256>::new_from_slices(key, &ZERO_IV)
+            .expect(KEY_LENGTH)
+            .encrypt(text),
     };
     done.expect("the text is longer than a block");
 }
@@ -251,9 +255,9 @@ fn encrypt_cts(key: &[u8], text: &mut [u8]) {
 fn decrypt_cts(key: &[u8], text: &mut [u8]) {
     let done = match CbcCs3::<Aes128>::new_from_slices(key, &ZERO_IV) {
         Ok(mode) => mode.decrypt(text),
-        Err(_) => {
-            (CbcCs3::<Aes256>::new_from_slices(key, &ZERO_IV).expect(KEY_LENGTH)).decrypt(text)
-        }
+        Err(_) => CbcCs3::<Aes256>::new_from_slices(key, &ZERO_IV)
+            .expect(KEY_LENGTH)
+            .decrypt(text),
     };
     done.expect("the text is longer than a block");
 }

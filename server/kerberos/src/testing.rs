@@ -158,7 +158,9 @@ impl Client {
         };
         let mut sequence = SEQUENCE;
         if let Some(reply) = unframe(REPLY_TOKEN, &challenge) {
-            let part = (ApRep::parse(reply)?.encrypted).decrypt(&session_key, Usage::Reply);
+            let part = ApRep::parse(reply)?
+                .encrypted
+                .decrypt(&session_key, Usage::Reply);
             let part = part.expect("the AP-REP is encrypted with the session key");
             let part = EncApRepPart::parse(&part)?;
             key.key = part.subkey.to_key()?;

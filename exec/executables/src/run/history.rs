@@ -104,7 +104,9 @@ impl Event {
         ClientRecord {
             process: self.process.as_u64().unwrap_or_default() as u32,
             time: self.time_ns(),
-            owner: (self.host.as_str())
+            owner: self
+                .host
+                .as_str()
                 .and_then(|host| host.strip_prefix('c')?.parse().ok())
                 .map(Actor::Machine),
             server: None,
@@ -641,9 +643,13 @@ impl History {
                 // report were merely in flight at the time. (Every earlier `info` operation counts
                 // as in flight.) Of those operations, cite only the preceding write.
                 let writer = violation.preceding_writer();
-                let is_involved = (violation.with.iter())
+                let is_involved = violation
+                    .with
+                    .iter()
                     .map(|(other, _)| violation.returned.is_none() || Some(*other) == writer);
-                let mut cited: Vec<usize> = (report.records.iter())
+                let mut cited: Vec<usize> = report
+                    .records
+                    .iter()
                     .zip([true].into_iter().chain(is_involved))
                     .filter(|(_, is_involved)| *is_involved)
                     .filter_map(|((line, _), _)| self.completion_of(*line))

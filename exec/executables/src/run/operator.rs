@@ -230,7 +230,7 @@ impl Procedure<'_> {
     fn begin_step(&mut self, spec: &SystemSpec, supervisor: &Supervisor, faults: &mut Faults) {
         let (step, target) = self.steps[0];
         let at_ns = supervisor.server(target).now_ns();
-        let interruption = (self.request.interrupt).filter(|it| it.step == self.number);
+        let interruption = self.request.interrupt.filter(|it| it.step == self.number);
         for member in supervisor.members() {
             let server = match (member.spec.role, step.on) {
                 (Role::Operator, Machines::Operator) => target,

@@ -78,7 +78,8 @@ impl TryFrom<StepKeys> for Step {
         let retry = keys.retry;
         let output = keys.output;
         let is_temporary = |path: &String| {
-            (path.strip_prefix("/tmp/")).is_some_and(|name| !name.is_empty() && !name.contains('/'))
+            path.strip_prefix("/tmp/")
+                .is_some_and(|name| !name.is_empty() && !name.contains('/'))
         };
         if !output.iter().all(is_temporary) {
             return Err("`output` must name a file directly in /tmp");

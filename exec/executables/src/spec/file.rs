@@ -294,8 +294,10 @@ impl Test {
         }
         // A build tool only looks up the sources of a current binary, and an edit must still count as
         // a change. It also looks up whole caches and private files, which no archive should contain.
-        let contains_home =
-            (self.env.get("HOME")).is_some_and(|it| Path::new(it).starts_with(&self.directory));
+        let contains_home = self
+            .env
+            .get("HOME")
+            .is_some_and(|it| Path::new(it).starts_with(&self.directory));
         system.inputs.hashed_on_lookup = if contains_home {
             HashedOnLookup::Nothing
         } else {

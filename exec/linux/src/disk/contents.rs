@@ -126,9 +126,13 @@ impl Contents {
     /// Writes the contents to an empty real file.
     pub(super) fn copy_to(&self, file: &File) -> io::Result<()> {
         file.set_len(self.live.len)?;
-        (self.live.stored()).try_for_each(|(offset, bytes)| file.write_all_at(bytes, offset))?;
+        self.live
+            .stored()
+            .try_for_each(|(offset, bytes)| file.write_all_at(bytes, offset))?;
         let writes = self.mapped_writes(0..self.live.len);
-        (writes.iter()).try_for_each(|(offset, bytes)| file.write_all_at(bytes, *offset))
+        writes
+            .iter()
+            .try_for_each(|(offset, bytes)| file.write_all_at(bytes, *offset))
     }
 
     /// Finds the sectors within `bytes` that processes have changed through a mapping.

@@ -255,7 +255,7 @@ impl Disk {
 
     fn record(&self, stamp: Stamp, edits: Vec<Edit>, description: String) {
         self.log.borrow_mut().record_change(stamp, None);
-        (self.name_changes.borrow_mut()).push(NameChange {
+        self.name_changes.borrow_mut().push(NameChange {
             stamp,
             edits,
             description,

@@ -49,7 +49,10 @@ impl Edges {
     pub(super) fn add(&self) {
         self.count.update(|count| count + 1);
         let watchers = self.watchers.borrow();
-        (watchers.iter().filter_map(Weak::upgrade)).for_each(|place| place.enqueue());
+        watchers
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|place| place.enqueue());
     }
 
     /// Enqueues `place` at each later event.

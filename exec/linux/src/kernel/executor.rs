@@ -117,7 +117,10 @@ impl Executor {
     }
 
     pub(super) fn wake_all(&self) {
-        (self.tasks.borrow().values()).for_each(|slot| slot.waker.wake_by_ref());
+        self.tasks
+            .borrow()
+            .values()
+            .for_each(|slot| slot.waker.wake_by_ref());
     }
 
     pub(super) fn set_paused(&self, is_paused: bool) {

@@ -48,8 +48,11 @@ impl Task {
             // The breakpoint has stayed for other threads, so this one hits it a second time.
             let is_same_pass = resumed.take().is_some_and(|it| it.point == point);
             let is_preempted = !is_same_pass && self.pass_scheduled(scheduler, point);
-            let is_armed =
-                (self.process.visits.borrow_mut()).keep_breakpoint(address, self.thread.id.get());
+            let is_armed = self
+                .process
+                .visits
+                .borrow_mut()
+                .keep_breakpoint(address, self.thread.id.get());
             let mut thread = self.tracee.borrow_mut();
             if is_preempted {
                 if is_armed {

@@ -214,7 +214,9 @@ impl Task {
         let is_free = |port: &u32| self.kernel.bound_to(&Endpoint::Netlink(*port)).is_empty();
         let mut automatic = (i32::MIN..-4096).rev().map(|port| port as u32);
         let port = match wanted {
-            0 => (Some(self.process.id as u32).filter(is_free)).or_else(|| automatic.find(is_free)),
+            0 => Some(self.process.id as u32)
+                .filter(is_free)
+                .or_else(|| automatic.find(is_free)),
             _ => Some(wanted).filter(is_free),
         };
         let port = port.ok_or(Errno::EADDRINUSE)?;

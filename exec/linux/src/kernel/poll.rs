@@ -244,7 +244,9 @@ impl Task {
             T::from_ns(deadline.remaining_ns(&self.kernel)),
         )?;
         let ready = ready?;
-        (sets.iter().zip(&results)).try_for_each(|(set, result)| self.write_bytes(*set, result))?;
+        sets.iter()
+            .zip(&results)
+            .try_for_each(|(set, result)| self.write_bytes(*set, result))?;
         Ok(ready)
     }
 

@@ -86,7 +86,10 @@ impl Kernel {
             let (low, high) = EPHEMERAL_PORTS;
             let is_free = |port: &u16| {
                 let any = SocketAddr::new(socket.unbound_address().ip(), *port);
-                (socket.endpoints(any).iter()).all(|it| self.bound_to(it).is_empty())
+                socket
+                    .endpoints(any)
+                    .iter()
+                    .all(|it| self.bound_to(it).is_empty())
                     && !is_waiting(any)
             };
             let free = (self.last_port.get() + 1..=high)
@@ -106,7 +109,10 @@ impl Kernel {
             // `SO_REUSEADDR` does not allow binding to the port of a listener (`socket(7)`).
             both(SO_REUSEPORT) || both(SO_REUSEADDR) && !other.is_listening()
         };
-        if !(endpoints.iter()).all(|it| self.bound_to(it).iter().all(may_share)) {
+        if !endpoints
+            .iter()
+            .all(|it| self.bound_to(it).iter().all(may_share))
+        {
             return fail(Errno::EADDRINUSE);
         }
         if is_waiting(address) {

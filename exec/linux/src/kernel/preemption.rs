@@ -81,7 +81,11 @@ impl Task {
         let process = &self.process;
         let is_shared = || {
             process.threads.borrow().len() > 1
-                || (self.tracee.borrow().next_accesses().iter())
+                || self
+                    .tracee
+                    .borrow()
+                    .next_accesses()
+                    .iter()
                     .any(|it| process.shared_location(*it).is_some())
         };
         let mut faults = machine.cpu_faults();
@@ -114,7 +118,10 @@ impl Task {
             );
             return self.kernel.sleep_ns(for_ns).await;
         }
-        let stall_ns = (machine.cpu_faults().stalls.as_mut())
+        let stall_ns = machine
+            .cpu_faults()
+            .stalls
+            .as_mut()
             .map_or(0, |it| it.sample_duration_ns(machine.true_ns()));
         let id = self.thread.id.get();
         let process = self.describe();
@@ -138,8 +145,11 @@ impl Task {
     pub(super) async fn slow_down(&self) {
         let id = self.thread.id.get();
         let machine = &self.kernel.machine;
-        let delay_ns =
-            (machine.cpu_faults().slowdown.as_ref()).map(|it| it.delay_ns(id, machine.true_ns()));
+        let delay_ns = machine
+            .cpu_faults()
+            .slowdown
+            .as_ref()
+            .map(|it| it.delay_ns(id, machine.true_ns()));
         if let Some(delay_ns) = delay_ns {
             self.deschedule(delay_ns).await;
         }

@@ -287,7 +287,10 @@ impl Kernel {
     pub(super) fn end_thread(&self, process: &Process, thread: &Rc<ThreadState>) {
         assert!(!thread.has_exited.get(), "a thread exits once");
         thread.has_exited.set(true);
-        (process.threads.borrow_mut()).retain(|other| !Rc::ptr_eq(other, thread));
+        process
+            .threads
+            .borrow_mut()
+            .retain(|other| !Rc::ptr_eq(other, thread));
         self.release_robust_futexes(process, thread);
         thread
             .task

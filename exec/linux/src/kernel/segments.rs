@@ -90,7 +90,9 @@ impl Task {
             Some(_) if has(IPC_CREAT | IPC_EXCL) => return fail(Errno::EEXIST),
             Some((_, segment)) if len > segment.len => return fail(Errno::EINVAL),
             Some((id, segment)) => {
-                return (segment.check_permission(self, flags as u32 & 0o777)).map(|()| *id as u64);
+                return segment
+                    .check_permission(self, flags as u32 & 0o777)
+                    .map(|()| *id as u64);
             }
             None if key != IPC_PRIVATE && !has(IPC_CREAT) => return fail(Errno::ENOENT),
             None if len == 0 => return fail(Errno::EINVAL),

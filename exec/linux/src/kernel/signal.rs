@@ -263,7 +263,11 @@ impl Kernel {
 
     pub(super) fn wake_for_signals(&self, process: &Process) {
         if !process.pending.borrow().is_empty() {
-            (process.threads.borrow().iter()).for_each(|thread| self.wake(thread));
+            process
+                .threads
+                .borrow()
+                .iter()
+                .for_each(|thread| self.wake(thread));
         }
     }
 }
@@ -356,7 +360,7 @@ impl Task {
         if action.is_default() {
             if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
                 let what = "was stopped by a signal, but job control is not simulated";
-                (self.kernel.machine).report(self.unsupported_event(what));
+                self.kernel.machine.report(self.unsupported_event(what));
             }
             // `sys_kill` has recorded the sender's stack, which explains more.
             let is_own_kill = (info.code, info.sender) == (SI_USER, self.process.id);
@@ -451,7 +455,11 @@ impl Task {
                 flags,
                 restorer,
             };
-            (self.process.state.borrow_mut().actions).insert(signal, Action { handler, mask });
+            self.process
+                .state
+                .borrow_mut()
+                .actions
+                .insert(signal, Action { handler, mask });
             // Ignoring a signal discards it even if it is blocked (`do_sigaction`).
             if self.process.ignores(signal) {
                 let threads = self.process.threads.borrow();

@@ -87,7 +87,11 @@ impl Task {
         assert!(thread.task.get().is_none(), "a thread has only one task");
         process.threads.borrow_mut().push(thread.clone());
         let task = Rc::new(Task {
-            decoded: (kernel.machine.hooks().observers.iter())
+            decoded: kernel
+                .machine
+                .hooks()
+                .observers
+                .iter()
                 .any(|it| it.traces(&kernel.machine, process.id))
                 .then(RefCell::default),
             kernel: kernel.clone(),

@@ -46,7 +46,10 @@ impl Task {
             .activity
             .borrow_mut()
             .has_rejected_request = true;
-        (self.kernel.machine.unimplemented()).add(self.process.name(), request.to_string());
+        self.kernel
+            .machine
+            .unimplemented()
+            .add(self.process.name(), request.to_string());
     }
 
     /// Fails as a kernel without the feature would.

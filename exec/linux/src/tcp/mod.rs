@@ -299,7 +299,10 @@ impl Endpoint {
         if self.is_opening() {
             return Err(Errno::EAGAIN);
         }
-        Ok((self.settings.send_buffer_bytes).saturating_sub(self.unacked_bytes()))
+        Ok(self
+            .settings
+            .send_buffer_bytes
+            .saturating_sub(self.unacked_bytes()))
     }
 
     pub(crate) fn write(&mut self, data: &[u8], now_ns: u64) {
@@ -559,9 +562,10 @@ impl Endpoint {
             (Timer::Expire, _) => false,
             _ if self.state == TcpState::SynReceived => waited_ns >= ACCEPT_TIMEOUT_NS,
             (Timer::Keepalive, Some(limit_ns)) => self.probes > 0 && unheard_ns >= limit_ns,
-            (Timer::Keepalive, None) => {
-                (self.settings.keepalive).is_some_and(|it| self.probes >= it.probes_max)
-            }
+            (Timer::Keepalive, None) => self
+                .settings
+                .keepalive
+                .is_some_and(|it| self.probes >= it.probes_max),
             (_, Some(limit_ns)) => waited_ns >= limit_ns,
             (Timer::Handshake, None) => waited_ns >= CONNECT_TIMEOUT_NS,
             (Timer::Resend, None) if self.is_orphan => waited_ns >= ORPHAN_TIMEOUT_NS,

@@ -113,6 +113,7 @@ impl Nemesis {
     pub fn wipe(&mut self, server: u16, injector: &mut dyn FaultInjector) {
         injector.corrupt(server, Corruption::Replace, 0);
         let target = Target::Server(server);
-        (self.corruption_budget).record_corruption(server, &Fault::ReplaceDisk { target });
+        self.corruption_budget
+            .record_corruption(server, &Fault::ReplaceDisk { target });
     }
 }

@@ -754,7 +754,9 @@ impl Nemesis {
         let latest = led.max_by_key(|(_, p)| p.leading);
         match latest {
             Some((server, p)) if p.leading.is_some() => *server,
-            Some(_) | None => (voters.iter().copied())
+            Some(_) | None => voters
+                .iter()
+                .copied()
                 .find(|s| !self.tracked[s].down)
                 .unwrap_or(voters[0]),
         }

@@ -146,7 +146,8 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
 
 impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     fn log_fault(&mut self, server: u16, what: &str) {
-        (self.world).log_line(self.host(server), TraceKind::Fault, format_args!("{what}"));
+        self.world
+            .log_line(self.host(server), TraceKind::Fault, format_args!("{what}"));
     }
 
     fn log_injection(&mut self, node: Endpoint, injection: &Injection) {

@@ -420,7 +420,11 @@ pub(super) fn check_effects<S>(scenario: &Scenario<S>, cluster: Cluster, problem
     for (index, link) in scenario.network.links.iter().enumerate() {
         let key = format!("network.links[{index}].servers");
         let mut named = BTreeSet::new();
-        let twice = (link.servers.iter().chain(&link.to)).find(|id| !named.insert(**id));
+        let twice = link
+            .servers
+            .iter()
+            .chain(&link.to)
+            .find(|id| !named.insert(**id));
         if let Some(id) = twice {
             problems.add(key, format!("server {id} is named twice"));
         } else if link.servers.is_empty() && link.round_trip_ms > 0 {

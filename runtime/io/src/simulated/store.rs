@@ -279,7 +279,8 @@ impl Store {
     /// Visible names and lengths, sorted.
     pub fn list(&self) -> Vec<(String, u64)> {
         let length = |inode: &u64| self.inodes[inode].live.len() as u64;
-        (self.names.iter())
+        self.names
+            .iter()
             .map(|(name, inode)| (name.clone(), length(inode)))
             .collect()
     }
@@ -287,7 +288,8 @@ impl Store {
     /// Durable names and lengths, sorted.
     pub fn durable_list(&self) -> Vec<(String, u64)> {
         let length = |inode: &u64| self.inodes[inode].durable.len() as u64;
-        (self.durable_names.iter())
+        self.durable_names
+            .iter()
             .map(|(name, inode)| (name.clone(), length(inode)))
             .collect()
     }

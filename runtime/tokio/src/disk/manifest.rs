@@ -71,7 +71,8 @@ pub(super) fn find_difference(
     let Some(last) = last else {
         return Ok(None);
     };
-    let (same, changed): (Vec<_>, Vec<_>) = (entries(dir, log)?.into_iter())
+    let (same, changed): (Vec<_>, Vec<_>) = entries(dir, log)?
+        .into_iter()
         .partition(|(_, line)| manifest.lines().any(|it| it == line));
     // A copy that was unreadable at the stop may be the unchanged one.
     let is_listed = |line: &&str| is_epoch(line);

@@ -183,8 +183,12 @@ pub fn find_writer(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
         let name = target.file_name().unwrap_or_default().to_string_lossy();
         // The permission bits of the link in `/proc` show whether the file is open for writing.
         name.starts_with("log.")
-            && (descriptor.symlink_metadata()).is_ok_and(|link| link.mode() & 0o200 != 0)
-            && (descriptor.metadata()).is_ok_and(|file| logs.contains(&identity(&file)))
+            && descriptor
+                .symlink_metadata()
+                .is_ok_and(|link| link.mode() & 0o200 != 0)
+            && descriptor
+                .metadata()
+                .is_ok_and(|file| logs.contains(&identity(&file)))
     };
     let writer = list(Path::new("/proc"))
         .find(|process| list(&process.path().join("fd")).any(|fd| is_writing(&fd.path())));

@@ -167,7 +167,10 @@ fn check_membership(cfg: &ZooCfg) -> anyhow::Result<()> {
     let next = PathBuf::from(format!("{}.dynamic.next", path.display()));
     let adds_voter = |line: &str| {
         let (id, member) = line.strip_prefix("server.")?.split_once('=')?;
-        let is_voter = (cfg.servers.iter()).any(|(at, it)| at.to_string() == id && !it.observes);
+        let is_voter = cfg
+            .servers
+            .iter()
+            .any(|(at, it)| at.to_string() == id && !it.observes);
         Some(!is_voter && !Member::parse(member)?.observes)
     };
     let lines = read_text(&next)?.unwrap_or_default();

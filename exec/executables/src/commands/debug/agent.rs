@@ -283,7 +283,9 @@ impl State {
     }
 
     fn is_debugging(&self, process: &Rc<Process>) -> bool {
-        (self.debuggee.as_ref()).is_some_and(|it| Rc::ptr_eq(&it.tracee(), process))
+        self.debuggee
+            .as_ref()
+            .is_some_and(|it| Rc::ptr_eq(&it.tracee(), process))
     }
 
     fn is_hit(&self, thread: &Thread, mark: Mark) -> bool {
@@ -291,7 +293,10 @@ impl State {
         let is_requested = match mark {
             Mark::Step => request.stepped_thread == Some(self.thread),
             Mark::Instruction(address) if request.guesses.contains(&address) => true,
-            Mark::Instruction(address) => (request.points.breakpoints.get(&address))
+            Mark::Instruction(address) => request
+                .points
+                .breakpoints
+                .get(&address)
                 .is_some_and(|code| thread.process().has_code(address, code)),
             Mark::Access(watchpoint) => request.points.watchpoints.contains(&watchpoint),
         };

@@ -105,7 +105,9 @@ impl Replay<'_> {
 
     fn resume(&self, request: Request, interrupt: Interrupt) -> Result<Halt, Aborted> {
         self.is_interrupted.store(false, Relaxed);
-        (self.commands.send(Command::Resume(request))).map_err(|_| Aborted::Diverged)?;
+        self.commands
+            .send(Command::Resume(request))
+            .map_err(|_| Aborted::Diverged)?;
         self.wait(interrupt)
     }
 }
@@ -200,7 +202,9 @@ impl<'a> Session<'a> {
         let watched = points.watchpoints.iter().filter(|_| is_same_turn);
         let values = Vec::from_iter(watched.map(|it| (*it, self.read(it.address, it.len))));
         self.go_to(moment, interrupt)?;
-        let changed = (values.iter()).find(|(it, old)| self.read(it.address, it.len) != *old);
+        let changed = values
+            .iter()
+            .find(|(it, old)| self.read(it.address, it.len) != *old);
         Ok(Cause::Hit(
             changed.map_or(Mark::Step, |(it, _)| Mark::Access(*it)),
         ))
@@ -311,6 +315,9 @@ impl<'a> Session<'a> {
             .resume(Request::default(), &mut || false)
             .is_ok()
         {}
-        (self.replay.simulation.join()).map_err(|_| "the simulator has panicked")?
+        self.replay
+            .simulation
+            .join()
+            .map_err(|_| "the simulator has panicked")?
     }
 }

@@ -524,13 +524,19 @@ impl HostIoPread for Stub<'_, '_> {
         offset: u64,
         to: &mut [u8],
     ) -> HostIoResult<usize, Self> {
-        let contents = (self.files.get(&fd)).ok_or(HostIoError::Errno(HostIoErrno::EBADF))?;
+        let contents = self
+            .files
+            .get(&fd)
+            .ok_or(HostIoError::Errno(HostIoErrno::EBADF))?;
         Ok(copy_part(contents, offset, len, to))
     }
 }
 
 impl HostIoClose for Stub<'_, '_> {
     fn close(&mut self, fd: u32) -> HostIoResult<(), Self> {
-        (self.files.remove(&fd).map(drop)).ok_or(HostIoError::Errno(HostIoErrno::EBADF))
+        self.files
+            .remove(&fd)
+            .map(drop)
+            .ok_or(HostIoError::Errno(HostIoErrno::EBADF))
     }
 }

@@ -156,7 +156,9 @@ pub fn placeholders(
         ("dir", spec.mounted_directory()),
     ];
     // The settings come first, because their values may contain the other placeholders.
-    (settings.values.iter())
+    settings
+        .values
+        .iter()
         .map(|(name, value)| (name.clone(), setting_text(value)))
         .chain(built_in.map(|(name, value)| (name.into(), value)))
         .collect()
