@@ -46,8 +46,8 @@ impl Output {
 
     /// Removes the incomplete line after a failed write.
     fn truncate_partial_line(&mut self, done: usize, error: io::Error) -> io::Error {
-        let mut lines = self.lines[..done].iter();
-        let whole = lines
+        let whole = self.lines[..done]
+            .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |end| end + 1);
         self.written += whole as u64;

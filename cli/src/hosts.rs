@@ -116,9 +116,12 @@ impl ConnectString {
             let checked = path::validate(chroot);
             checked.with_context(|| format!("invalid chroot {chroot:?}"))?;
         }
-        let entries = hosts.split(',').map(str::trim);
-        let hosts = entries.filter(|entry| !entry.is_empty()).map(Host::parse);
-        let hosts: Vec<Host> = hosts.collect::<Result<_, _>>()?;
+        let hosts: Vec<Host> = hosts
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+            .map(Host::parse)
+            .collect::<Result<_, _>>()?;
         if hosts.is_empty() || hosts.len() > HOSTS_MAX {
             bail!("{text:?} must list 1 to {HOSTS_MAX} servers as host:port,host:port");
         }

@@ -8,8 +8,12 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     let out_dir = PathBuf::from(env::var_os("OUT_DIR").expect("Cargo sets OUT_DIR"));
     // The path ends in PROFILE/build/PACKAGE/out.
-    let mut upwards = out_dir.iter().rev().skip_while(|name| *name != "build");
-    let profile = upwards.nth(1).unwrap_or("release".as_ref());
+    let profile = out_dir
+        .iter()
+        .rev()
+        .skip_while(|name| *name != "build")
+        .nth(1)
+        .unwrap_or("release".as_ref());
     println!(
         "cargo:rustc-env=GAMEKEEPER_PROFILE_DIR={}",
         profile.display()

@@ -42,8 +42,10 @@ pub fn text(run: &Run, lanes: &Lanes, states: &BTreeMap<u16, Vec<String>>, time:
     let mut out = format!("at {} s\n", seconds(time));
     let mut line = |text: std::fmt::Arguments<'_>| out += &format!("{text}\n");
     for (id, state) in states {
-        let own = lanes.servers.iter().filter(|lane| lane.id == *id);
-        let span = own
+        let span = lanes
+            .servers
+            .iter()
+            .filter(|lane| lane.id == *id)
             .flat_map(|lane| &lane.spans)
             .rfind(|span| span.from <= time);
         if let Some(down) = span.filter(|span| span.state == State::Down) {

@@ -71,16 +71,18 @@ impl Checks {
 
     /// Returns the names of the properties whose counts show that no run has evaluated them.
     pub fn never_evaluated(&self) -> Vec<&str> {
-        let idle = self
-            .properties
+        self.properties
             .iter()
-            .filter(|(_, it)| it.is_never_evaluated());
-        idle.map(|(name, _)| name.as_str()).collect()
+            .filter(|(_, it)| it.is_never_evaluated())
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     /// Returns the messages of the assertions that should have held in some run, and held in none.
     pub fn unmet_assertions(&self) -> impl Iterator<Item = &String> {
-        let unmet = self.assertions.iter().filter(|(_, it)| it.is_unmet());
-        unmet.map(|(message, _)| message)
+        self.assertions
+            .iter()
+            .filter(|(_, it)| it.is_unmet())
+            .map(|(message, _)| message)
     }
 }

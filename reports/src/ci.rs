@@ -74,8 +74,9 @@ fn describe(summary: &SweepSummary, failure: &Failure) -> String {
 }
 
 fn missing_runs(summary: &SweepSummary) -> String {
-    let left = summary.not_run.iter();
-    let lines: Vec<String> = left
+    let lines: Vec<String> = summary
+        .not_run
+        .iter()
         .map(|(command, n)| match n {
             Some(n) => format!("{n} runs are missing; to continue: {command}"),
             None => format!("a shard is missing or has ended early; to continue: {command}"),

@@ -68,10 +68,13 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
     for election in &mut found {
         let epoch = election.epoch;
         let leader = election.leader;
-        let deliveries = commits.get(&epoch).into_iter().flatten();
-        let own = deliveries.filter(|(_, server, process)| {
-            !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)
-        });
+        let own = commits
+            .get(&epoch)
+            .into_iter()
+            .flatten()
+            .filter(|(_, server, process)| {
+                !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)
+            });
         election.commits = own.map(|(at, ..)| at).collect::<BTreeSet<_>>().len();
     }
     found
@@ -80,8 +83,11 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
 /// The epochs that have had more than one leader, as happens if a run has several clusters.
 pub(crate) fn repeated_epochs(elections: &[Election]) -> BTreeSet<u32> {
     let mut seen = BTreeSet::new();
-    let epochs = elections.iter().map(|election| election.epoch);
-    epochs.filter(|epoch| !seen.insert(*epoch)).collect()
+    elections
+        .iter()
+        .map(|election| election.epoch)
+        .filter(|epoch| !seen.insert(*epoch))
+        .collect()
 }
 
 /// Returns the time at which a leader stopped leading. `event` is its `Established` event.

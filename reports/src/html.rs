@@ -121,8 +121,9 @@ pub(crate) fn prose(text: &str) -> String {
     if !text.matches('`').count().is_multiple_of(2) {
         return escape(text);
     }
-    let parts = text.split('`').map(escape).enumerate();
-    parts
+    text.split('`')
+        .map(escape)
+        .enumerate()
         .map(|(index, part)| match index % 2 {
             0 => part,
             _ => format!("<code>{part}</code>"),

@@ -327,8 +327,12 @@ fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
             }),
             RecordKind::Complete { id, completion } => {
                 // Ids restart with each session, so match the most recent pending request.
-                let mut latest = lane.operations.iter_mut().rev();
-                if let Some(operation) = latest.find(|op| op.id == id && op.end.is_none()) {
+                if let Some(operation) = lane
+                    .operations
+                    .iter_mut()
+                    .rev()
+                    .find(|op| op.id == id && op.end.is_none())
+                {
                     operation.end = Some(index);
                     operation.until = record.time;
                     operation.completion = completion;

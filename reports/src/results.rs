@@ -216,8 +216,11 @@ impl Sweep {
                 describe(other.start_time)
             ));
         }
-        let mut pairs = self.scenarios.iter().zip(&other.scenarios);
-        let ((name, _), _) = pairs.find(|(own, others)| own != others)?;
+        let ((name, _), _) = self
+            .scenarios
+            .iter()
+            .zip(&other.scenarios)
+            .find(|(own, others)| own != others)?;
         self.has_options_of(other).then(|| name.clone())
     }
 

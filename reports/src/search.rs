@@ -121,8 +121,11 @@ impl SearchSummary {
 
     /// Explains why the search is incomplete. An exhausted budget is its normal end.
     pub(crate) fn gaps(&self) -> Vec<String> {
-        let missing = self.missing_shards.iter();
-        let mut gaps = Vec::from_iter(missing.map(|it| format!("a shard is missing: `{it}`")));
+        let mut gaps = Vec::from_iter(
+            self.missing_shards
+                .iter()
+                .map(|it| format!("a shard is missing: `{it}`")),
+        );
         if self.states.is_empty() {
             gaps.push(
                 "there is nothing to try: a fault-free run must be valid and write to a server's \

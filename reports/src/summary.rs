@@ -81,9 +81,11 @@ pub struct RequestSummary {
 
 impl Summary {
     pub fn of(run: &Run, lanes: &Lanes) -> Summary {
-        let workloads = run.scenario.workloads.iter();
-        let traffic =
-            workloads.map(|workload| format!("{} (clients: {})", workload.kind, workload.clients));
+        let traffic = run
+            .scenario
+            .workloads
+            .iter()
+            .map(|workload| format!("{} (clients: {})", workload.kind, workload.clients));
         let servers = lanes.servers.iter();
         Summary {
             reduced: run.reduced.clone(),
@@ -217,11 +219,11 @@ impl Summary {
     /// Returns the label of a server, padded to the longest one and to at least `width`.
     fn padded_label(&self, id: u16, width: usize) -> String {
         let names = &self.outcome.names;
-        let widths = self
+        let width = self
             .servers
             .iter()
-            .map(|it| names.server_label(it.id).len());
-        let width = widths.fold(width, usize::max);
+            .map(|it| names.server_label(it.id).len())
+            .fold(width, usize::max);
         format!("{:<width$}", names.server_label(id))
     }
 
@@ -240,8 +242,9 @@ impl Summary {
                 1 => "started once".to_string(),
                 processes => format!("started {processes} times"),
             };
-            let states = server.states_ns.iter();
-            let states: Vec<String> = states
+            let states: Vec<String> = server
+                .states_ns
+                .iter()
                 .map(|(name, ns)| match ns {
                     1..1_000_000 => format!("{name} {} ms", milliseconds(*ns)),
                     _ => format!("{name} {}", seconds(*ns)),
@@ -330,8 +333,12 @@ fn milliseconds(ns: u64) -> String {
 }
 
 fn learners(election: &Election) -> String {
-    let ids = election.learners.iter().map(|id| format!("s{id}"));
-    ids.reduce(|a, b| a + " " + &b).unwrap_or("none".into())
+    election
+        .learners
+        .iter()
+        .map(|id| format!("s{id}"))
+        .reduce(|a, b| a + " " + &b)
+        .unwrap_or("none".into())
 }
 
 fn server_summary(lane: &ServerLane, end: u64) -> ServerSummary {
@@ -387,8 +394,10 @@ fn letter(state: State) -> char {
 
 fn client_summary(lane: &ClientLane) -> ClientSummary {
     let count = |completion| {
-        let operations = lane.operations.iter();
-        operations.filter(|op| op.completion == completion).count() as u64
+        lane.operations
+            .iter()
+            .filter(|op| op.completion == completion)
+            .count() as u64
     };
     ClientSummary {
         process: lane.process,

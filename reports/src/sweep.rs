@@ -362,8 +362,12 @@ impl Tally {
         let Some(identity) = run.outcome.identity() else {
             return false;
         };
-        let runs = self.failures.get(&identity).into_iter().flatten();
-        let mut before = runs.filter(|other| other.sort_key() < run.sort_key());
+        let mut before = self
+            .failures
+            .get(&identity)
+            .into_iter()
+            .flatten()
+            .filter(|other| other.sort_key() < run.sort_key());
         match run.tried_faults() {
             Some(faults) => before.all(|other| other.tried_faults() != Some(faults)),
             None => before.count() < KEPT_PER_SIGNATURE,
@@ -448,13 +452,19 @@ impl Tally {
     pub fn summary(mut self) -> SweepSummary {
         let mut s = self.summary;
         let runs = s.runs.max(1);
-        let coverage = self.coverage.into_iter();
-        s.coverage_permille = coverage.map(|(name, n)| (name, n * 1000 / runs)).collect();
+        s.coverage_permille = self
+            .coverage
+            .into_iter()
+            .map(|(name, n)| (name, n * 1000 / runs))
+            .collect();
         s.faults_s_median = median(&mut self.faults_ns) / 1_000_000_000;
         s.commits_median = median(&mut self.commits);
         let missing = |goals: fn(&Sweep) -> &[String], reached: &BTreeMap<String, u64>| {
-            let goals = self.parts.iter().flat_map(|part| goals(&part.sweep));
-            let missing = goals.filter(|name| !reached.contains_key(*name));
+            let missing = self
+                .parts
+                .iter()
+                .flat_map(|part| goals(&part.sweep))
+                .filter(|name| !reached.contains_key(*name));
             Vec::from_iter(BTreeSet::from_iter(missing.cloned()))
         };
         s.probes_not_reached = missing(|sweep| &sweep.probes, &s.probes);
@@ -503,8 +513,7 @@ impl Part {
         let missing = self
             .shards
             .clone()
-            .filter(|it| !self.places.contains_key(it));
-        let missing = missing
+            .filter(|it| !self.places.contains_key(it))
             .map(|shard| self.resume(shard))
             .take(SHARDS_LISTED)
             .collect();
@@ -540,8 +549,12 @@ impl Part {
             return Vec::new();
         }
         let run = BTreeSet::from_iter(self.done.iter().filter_map(|(_, file)| file.as_ref()));
-        let files = self.sweep.scenarios.keys();
-        files.filter(|file| !run.contains(file)).cloned().collect()
+        self.sweep
+            .scenarios
+            .keys()
+            .filter(|file| !run.contains(file))
+            .cloned()
+            .collect()
     }
 
     /// Returns the command that completes the missing runs of a shard.
@@ -576,8 +589,12 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     let first = runs.first().expect("a failure has a run");
     let id = (first.number(), first.scenario.clone());
     let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
-    let always_failing = parts.iter().filter(|it| it.always_fails_with(&identity));
-    let is_unknown = always_failing.map(|it| it.done.len()).sum::<usize>() == runs.len();
+    let is_unknown = parts
+        .iter()
+        .filter(|it| it.always_fails_with(&identity))
+        .map(|it| it.done.len())
+        .sum::<usize>()
+        == runs.len();
     let verdict = if is_unknown {
         "unknown"
     } else {
@@ -761,8 +778,10 @@ pub fn merge(
             tally.summary.empty_files.push(path.display().to_string());
             continue;
         };
-        let place = path.parent().filter(|place| *place != Path::new(""));
-        let place = place.unwrap_or(Path::new("."));
+        let place = path
+            .parent()
+            .filter(|place| *place != Path::new(""))
+            .unwrap_or(Path::new("."));
         let part = tally.expect(&results.sweep, 0..results.sweep.shard.1, place);
         let sweep = results.sweep.clone();
         versions.add_sweep(&sweep, path)?;
@@ -986,11 +1005,11 @@ mod tests {
     #[test]
     fn missing_runs_are_reported_with_a_resume_command() {
         let some = summary([1, 4, 7, 2].map(|seed| run(seed, Verdict::Valid)).into());
-        let missing = some
+        let missing: Vec<_> = some
             .not_run
             .iter()
-            .map(|(command, n)| (command.as_str(), n.unwrap()));
-        let missing: Vec<_> = missing.collect();
+            .map(|(command, n)| (command.as_str(), n.unwrap()))
+            .collect();
         let command =
             |shard| format!("sim sweep --seeds 1..10 --shard {shard}/3 --out 'my runs' --resume");
         let [second, third] = [1, 2].map(command);

@@ -141,13 +141,14 @@ impl Interpreter for Records {
 }
 
 fn subjects_in(text: &str) -> Vec<Subject<'_>> {
-    let subjects = text.split(' ').filter_map(|word| match word {
-        "vote" => Some(Subject::Local(word)),
-        "file" => Some(Subject::File(word)),
-        "key" => Some(Subject::Shared(word)),
-        _ => None,
-    });
-    subjects.collect()
+    text.split(' ')
+        .filter_map(|word| match word {
+            "vote" => Some(Subject::Local(word)),
+            "file" => Some(Subject::File(word)),
+            "key" => Some(Subject::Shared(word)),
+            _ => None,
+        })
+        .collect()
 }
 
 pub struct Directory(TempDir);

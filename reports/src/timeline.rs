@@ -234,8 +234,10 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
     }
     let history_start = all.len();
     all.extend(run.history.iter().map(of_client));
-    let evidence = run.outcome.evidence().iter();
-    let unrecorded: Vec<_> = evidence
+    let unrecorded: Vec<_> = run
+        .outcome
+        .evidence()
+        .iter()
         .filter_map(|it| mark(run, it, &mut all, history_start))
         .collect();
     let (of_servers, of_clients) = all.split_at_mut(history_start);
@@ -294,8 +296,12 @@ fn traffic(run: &Run) -> Vec<TimelineEntry> {
         else {
             return None;
         };
-        let mut others = ends[conn].iter().filter(|host| **host != event.host);
-        let to = others.next()?.strip_prefix('s')?.parse().ok()?;
+        let to = ends[conn]
+            .iter()
+            .find(|host| **host != event.host)?
+            .strip_prefix('s')?
+            .parse()
+            .ok()?;
         let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
         let sends = Statement::new(EntryKind::Traffic, format!("sends {bytes} bytes"));
         Some(TimelineEntry {
@@ -406,8 +412,13 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
                 && (last.who, &last.text) == (entry.who, &entry.text)
                 && entry.time - last.time < SAME_NS
         };
-        let mut latest = merged.iter_mut().rev().take(LOOKED_AT);
-        match latest.find(same).filter(|_| !entry.to.is_empty()) {
+        match merged
+            .iter_mut()
+            .rev()
+            .take(LOOKED_AT)
+            .find(same)
+            .filter(|_| !entry.to.is_empty())
+        {
             Some(last) => {
                 last.to.append(&mut entry.to);
                 last.to.sort_unstable();
@@ -453,8 +464,12 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     let evident = (0..all.len()).filter(|index| all[*index].evidence);
     take_ends(&mut chosen, evident.collect(), ENTRIES_MAX / 3);
     let identifiers = run.vocabulary.identifiers;
-    let evidence = run.outcome.evidence().iter();
-    let names: BTreeSet<&str> = evidence.flat_map(|it| identifiers(&it.text)).collect();
+    let names: BTreeSet<&str> = run
+        .outcome
+        .evidence()
+        .iter()
+        .flat_map(|it| identifiers(&it.text))
+        .collect();
     for name in &names {
         let about = |entry: &TimelineEntry| {
             entry.kind != EntryKind::Repetition && identifiers(&entry.text).contains(name)
@@ -486,8 +501,10 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     chosen.extend(last.take(LAST));
     // Include each server's last kill. Otherwise the messages of the next election would
     // push the kill out of the timeline.
-    let kills = (0..all.len()).filter(|index| all[*index].is_server_kill());
-    let kills: BTreeMap<Actor, usize> = kills.map(|index| (all[index].who, index)).collect();
+    let kills: BTreeMap<Actor, usize> = (0..all.len())
+        .filter(|index| all[*index].is_server_kill())
+        .map(|index| (all[index].who, index))
+        .collect();
     // In a large cluster, the kills would fill it instead. Prefer cited servers, then recent kills.
     let mut kills = Vec::from_iter(kills.into_values());
     kills.sort_by_key(|index| {
@@ -593,8 +610,11 @@ fn take_ends(chosen: &mut BTreeSet<usize>, from: Vec<usize>, most: usize) {
 
 /// Formats one line per event.
 pub fn lines(entries: &[TimelineEntry], names: &MachineNames) -> String {
-    let widths = entries.iter().map(|entry| entry.place(names).len());
-    let width = widths.max().unwrap_or(0);
+    let width = entries
+        .iter()
+        .map(|entry| entry.place(names).len())
+        .max()
+        .unwrap_or(0);
     let mut out = String::new();
     for entry in entries {
         let mark = if entry.evidence { '!' } else { ' ' };
@@ -995,8 +1015,11 @@ mod tests {
                 Source::of_host(host).unwrap(),
                 text,
             )]);
-            let cited = dir.lanes().entries.into_iter().filter(|it| it.evidence);
-            let cited: Vec<_> = cited
+            let cited: Vec<_> = dir
+                .lanes()
+                .entries
+                .into_iter()
+                .filter(|it| it.evidence)
                 .map(|it| (it.time, it.place(&MachineNames::default()), it.text))
                 .collect();
             assert_eq!(cited, [(time, host.into(), marked.into())]);

@@ -234,8 +234,12 @@ impl Line {
 
     /// Returns all values of a repeatable flag, joined with commas.
     fn list(&self, flag: char) -> Option<String> {
-        let given = self.flags.iter().filter(|(given, _)| *given == flag);
-        let values: Vec<&str> = given.map(|(_, value)| value.as_str()).collect();
+        let values: Vec<&str> = self
+            .flags
+            .iter()
+            .filter(|(given, _)| *given == flag)
+            .map(|(_, value)| value.as_str())
+            .collect();
         (!values.is_empty()).then(|| values.join(","))
     }
 
@@ -260,12 +264,16 @@ impl Line {
             return Err(self.command.usage_error());
         }
         // The version is hexadecimal, as `config` prints it.
-        let version = self.list('v').map(|text| i64::from_str_radix(&text, 16));
-        let version = version.transpose().map_err(|_| {
-            Failure::Usage(
-                "-v: expected the hexadecimal version that config prints, without version=".into(),
-            )
-        })?;
+        let version = self
+            .list('v')
+            .map(|text| i64::from_str_radix(&text, 16))
+            .transpose()
+            .map_err(|_| {
+                Failure::Usage(
+                    "-v: expected the hexadecimal version that config prints, without version="
+                        .into(),
+                )
+            })?;
         Ok(Request::Write(WriteRequest::Reconfig(ReconfigRequest {
             joining,
             leaving,

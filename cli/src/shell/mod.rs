@@ -195,9 +195,13 @@ impl Shell {
                 done
             }
             "history" => {
-                let lines = self.history.iter().enumerate();
-                let last = lines.skip(self.history.len().saturating_sub(11));
-                let last: Vec<String> = last.map(|(i, line)| format!("{i} - {line}")).collect();
+                let last: Vec<String> = self
+                    .history
+                    .iter()
+                    .enumerate()
+                    .skip(self.history.len().saturating_sub(11))
+                    .map(|(i, line)| format!("{i} - {line}"))
+                    .collect();
                 Ok(Reply::new(last.join("\n"), json!({ "history": last })))
             }
             "connect" => {

@@ -122,8 +122,11 @@ impl Reply {
             }
             Response::GetAcl { acl, stat } => {
                 let entry = |entry: &gamekeeper_protocol::Acl| {
-                    let letters = PERMS.iter().filter(|(_, bit)| entry.perms & bit != 0);
-                    let letters: String = letters.map(|(letter, _)| letter).collect();
+                    let letters: String = PERMS
+                        .iter()
+                        .filter(|(_, bit)| entry.perms & bit != 0)
+                        .map(|(letter, _)| letter)
+                        .collect();
                     (entry.id.scheme.clone(), entry.id.id.clone(), letters)
                 };
                 let entries: Vec<_> = acl.iter().map(entry).collect();
@@ -173,11 +176,13 @@ pub fn hex_dump(data: &[u8]) -> String {
     dump += &edge;
     for (row, bytes) in data.chunks(16).enumerate() {
         let hex: String = bytes.iter().map(|byte| format!(" {byte:02x}")).collect();
-        let text = bytes.iter().map(|byte| match byte {
-            b' '..=b'~' => char::from(*byte),
-            _ => '.',
-        });
-        let text: String = text.collect();
+        let text: String = bytes
+            .iter()
+            .map(|byte| match byte {
+                b' '..=b'~' => char::from(*byte),
+                _ => '.',
+            })
+            .collect();
         dump += &format!("\n|{:08x}|{hex:48} |{text:16}|", row * 16);
     }
     format!("{dump}\n{edge}")
@@ -189,8 +194,10 @@ pub fn client_addresses(config: &[u8]) -> String {
     let version = config
         .lines()
         .find_map(|line| line.strip_prefix("version="));
-    let servers = config.lines().filter(|line| line.starts_with("server."));
-    let addresses = servers.map(|server| server.split(';').nth(1).unwrap_or_default());
+    let addresses = config
+        .lines()
+        .filter(|line| line.starts_with("server."))
+        .map(|server| server.split(';').nth(1).unwrap_or_default());
     let addresses: Vec<&str> = addresses.collect();
     format!("{} {}", version.unwrap_or_default(), addresses.join(","))
 }

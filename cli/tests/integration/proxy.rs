@@ -126,8 +126,11 @@ fn delete(number: i32) -> Vec<u8> {
 
 /// Counts the records whose body satisfies the predicate.
 pub fn count(history: &History, predicate: impl Fn(&Body) -> bool) -> usize {
-    let records = history.records.iter();
-    records.filter(|record| predicate(&record.body)).count()
+    history
+        .records
+        .iter()
+        .filter(|record| predicate(&record.body))
+        .count()
 }
 
 fn is_response(body: &Body) -> bool {

@@ -105,8 +105,10 @@ fn timer_slack_delays_an_idle_thread_more_than_a_working_one() {
         let mut scenario = planned(&system, "");
         scenario.settings.timer_slack_us = timer_slack_us;
         let trace = system.run(&scenario, Keep::Everything).trace;
-        let means = trace.lines().filter_map(|line| line.split_once("mean_us="));
-        let means_ms = means.map(|(_, us)| us.parse::<u64>().unwrap() / 1000);
+        let means_ms = trace
+            .lines()
+            .filter_map(|line| line.split_once("mean_us="))
+            .map(|(_, us)| us.parse::<u64>().unwrap() / 1000);
         assert_eq!(Vec::from_iter(means_ms), expected_ms, "{trace}");
     }
 }
@@ -753,8 +755,10 @@ fn cpu_random_numbers_depend_only_on_the_seed() {
     };
     let [first, again, other] = [1, 1, 2].map(|seed| {
         let run = system.run(&system.generate(seed, 0), Keep::Everything);
-        let mut lines = run.trace.lines();
-        let printed = lines.find_map(|line| line.split_once("| random "));
+        let printed = run
+            .trace
+            .lines()
+            .find_map(|line| line.split_once("| random "));
         printed.unwrap().1.to_owned()
     });
     assert_eq!(first, again);

@@ -24,8 +24,9 @@ pub fn respond(hosts: &str, datagram: &[u8]) -> Option<Vec<u8>> {
     match (query.opcode(), &query.questions[..]) {
         (OPCODE::StandardQuery, [question]) => {
             let name = question.qname.to_string();
-            let found = hosts.lines().filter_map(|line| find_record(line, &name));
-            let records = found
+            let records = hosts
+                .lines()
+                .filter_map(|line| find_record(line, &name))
                 .map(|data| ResourceRecord::new(question.qname.clone(), CLASS::IN, TTL_S, data));
             response.answers.extend(records);
             // A name that only lacks the requested type, such as AAAA, is not an error.

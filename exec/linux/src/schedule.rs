@@ -147,15 +147,16 @@ impl Schedule {
         } else {
             SITES_MAX
         };
-        let selected = sites
+        sites
             .iter()
             .filter(|site| match self.scope {
                 Scope::Program | Scope::Shared => !site.is_in_go_runtime,
                 Scope::Atomics => site.is_atomic && !site.is_in_go_runtime,
                 Scope::All => true,
             })
-            .filter(|site| mix(mix(seed) ^ site.page()) % (sites.len() as u64) < sites_max);
-        selected.copied().collect()
+            .filter(|site| mix(mix(seed) ^ site.page()) % (sites.len() as u64) < sites_max)
+            .copied()
+            .collect()
     }
 }
 
@@ -240,8 +241,11 @@ impl Visits {
         }
         own.push_front(operand);
         own.truncate(RECENT_HITS);
-        let others = self.recent.iter().filter(|(id, _)| **id != pass.thread);
-        let mut accessed = others.flat_map(|(_, recent)| recent.iter().skip(1));
+        let mut accessed = self
+            .recent
+            .iter()
+            .filter(|(id, _)| **id != pass.thread)
+            .flat_map(|(_, recent)| recent.iter().skip(1));
         if self.overtaker.is_none()
             && !pass.is_spawning
             && accessed.any(|it| it.address == operand.address)

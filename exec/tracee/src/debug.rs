@@ -241,8 +241,11 @@ impl Thread {
         const DISABLED: i64 = 0x1111_0000;
         let status = ptrace::read_user(self.tid, debug_register(STATUS_REGISTER))?;
         ptrace::write_user(self.tid, debug_register(CONTROL_REGISTER), DISABLED)?;
-        let numbered = traps.watchpoints.iter().enumerate();
-        let hit = numbered.filter(|(index, _)| status & 1 << index != 0);
+        let hit = traps
+            .watchpoints
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| status & 1 << index != 0);
         Ok(hit.map(|(_, watchpoint)| *watchpoint).collect())
     }
 }

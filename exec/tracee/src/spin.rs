@@ -154,8 +154,11 @@ impl Loops {
     /// The watches whose turn has come. Until then, the run must equal the earlier one.
     fn active(&self) -> Vec<Rc<Watch>> {
         let watches = self.watches.borrow();
-        let active = watches.iter().filter(|it| it.place.turn <= self.turn.get());
-        active.cloned().collect()
+        watches
+            .iter()
+            .filter(|it| it.place.turn <= self.turn.get())
+            .cloned()
+            .collect()
     }
 }
 

@@ -79,8 +79,9 @@ impl Thread {
     }
 
     pub(crate) fn decode(&self, address: u64) -> Option<Instruction> {
-        let mut lengths = (1..=INSTRUCTION_BYTES_MAX).rev();
-        let code = lengths.find_map(|len| self.process.read(address, len).ok())?;
+        let code = (1..=INSTRUCTION_BYTES_MAX)
+            .rev()
+            .find_map(|len| self.process.read(address, len).ok())?;
         let instruction = Decoder::with_ip(64, &code, address, DecoderOptions::NONE).decode();
         (!instruction.is_invalid()).then_some(instruction)
     }
@@ -91,8 +92,11 @@ impl Thread {
         use OpAccess::{CondWrite, ReadCondWrite, ReadWrite, Write};
         let instruction = self.decode(self.registers.rip)?;
         let value = |register, _, _| self.address_in(register);
-        let used = factory.info(&instruction).used_memory().iter();
-        used.filter(|it| matches!(it.access(), Write | CondWrite | ReadWrite | ReadCondWrite))
+        factory
+            .info(&instruction)
+            .used_memory()
+            .iter()
+            .filter(|it| matches!(it.access(), Write | CondWrite | ReadWrite | ReadCondWrite))
             .map(|target| {
                 // A single step executes one repetition of a string instruction.
                 let sizes = [

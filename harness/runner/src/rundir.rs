@@ -163,9 +163,11 @@ pub fn write<S: System>(
 /// Returns the input files on the host that have changed since the run was recorded. Only files
 /// that both the recorded run and the replay read are compared.
 pub fn changed_inputs(dir: &Path, run: &Run) -> Vec<String> {
-    let entries = recorded_inputs(dir).into_iter();
-    let changed = entries.filter(|(path, was)| run.inputs.get(path).is_some_and(|is| is != was));
-    changed.map(|(path, _)| path).collect()
+    recorded_inputs(dir)
+        .into_iter()
+        .filter(|(path, was)| run.inputs.get(path).is_some_and(|is| is != was))
+        .map(|(path, _)| path)
+        .collect()
 }
 
 /// Returns the hashes of a recorded run's inputs, by name.
@@ -174,8 +176,8 @@ pub fn recorded_inputs(dir: &Path) -> BTreeMap<String, String> {
         .ok()
         .and_then(|dir| dir.optional_text(INPUTS))
         .unwrap_or_default();
-    let entries = text.lines().filter_map(|line| line.split_once("  "));
-    entries
+    text.lines()
+        .filter_map(|line| line.split_once("  "))
         .map(|(hash, name)| (name.into(), hash.into()))
         .collect()
 }

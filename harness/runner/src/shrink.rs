@@ -371,8 +371,11 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
     if let Verdict::Invalid { records, .. } = &shrunk.verdict {
         head.extend(records.iter().skip(1).map(|record| format!("- {record}")));
     }
-    let lines = head.iter().flat_map(|line| line.lines());
-    let comment: String = lines.map(|line| format!("# {line}\n")).collect();
+    let comment: String = head
+        .iter()
+        .flat_map(|line| line.lines())
+        .map(|line| format!("# {line}\n"))
+        .collect();
     comment + &shrunk.scenario.to_toml()
 }
 

@@ -389,8 +389,9 @@ impl Control {
 
 /// Names an input that no longer has its recorded hash.
 fn outdated_input(system: &impl System, inputs: &BTreeMap<String, String>) -> Option<String> {
-    let mut inputs = inputs.iter();
-    let (name, _) = inputs.find(|(name, hash)| system.hash_input(name).as_ref() != Some(hash))?;
+    let (name, _) = inputs
+        .iter()
+        .find(|(name, hash)| system.hash_input(name).as_ref() != Some(hash))?;
     Some(name.clone())
 }
 
@@ -503,10 +504,13 @@ fn run_one<S: System>(
 /// The coverage goals that a run has reached.
 fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     let injected = |family| {
-        let mut planned = scenario.plan.iter().map(|planned| &planned.fault);
-        planned.any(|fault| {
-            fault.family() == family && outcome.faults.contains_key(&fault.kind().to_string())
-        })
+        scenario
+            .plan
+            .iter()
+            .map(|planned| &planned.fault)
+            .any(|fault| {
+                fault.family() == family && outcome.faults.contains_key(&fault.kind().to_string())
+            })
     };
     let recovered = outcome.crashes > 0 && outcome.recoveries > 0;
     let all = [
@@ -515,8 +519,10 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
         ("partition", injected(Family::Partition)),
         ("disk fault", injected(Family::Disk)),
     ];
-    let happened = all.into_iter().filter(|(_, happened)| *happened);
-    happened.map(|(name, _)| name.to_string()).collect()
+    all.into_iter()
+        .filter(|(_, happened)| *happened)
+        .map(|(name, _)| name.to_string())
+        .collect()
 }
 
 /// What the first execution of a scenario records. A run that is not hermetic must record

@@ -43,15 +43,21 @@ struct Client<'a> {
 
 impl Rows {
     pub fn of(run: &Run, lanes: &Lanes) -> Rows {
-        let cited = lanes.entries.iter().filter(|entry| entry.evidence);
-        let cited: BTreeSet<Actor> = cited.map(|entry| entry.who).collect();
+        let cited: BTreeSet<Actor> = lanes
+            .entries
+            .iter()
+            .filter(|entry| entry.evidence)
+            .map(|entry| entry.who)
+            .collect();
         let mut clients: Vec<Row> = clients(run, lanes)
             .iter()
             .map(|client| Row::of_client(client, &cited, lanes))
             .collect();
         // A machine may have events but no operations.
-        let drawn = lanes.entries.iter().filter(|entry| is_drawn(entry));
-        let actors: BTreeSet<Actor> = drawn
+        let actors: BTreeSet<Actor> = lanes
+            .entries
+            .iter()
+            .filter(|entry| is_drawn(entry))
             .flat_map(|entry| entry.to.iter().map(|(to, _)| *to).chain([entry.who]))
             .collect();
         for actor in actors {
@@ -62,8 +68,12 @@ impl Rows {
         }
         let is_cited = |row: &Row| row.actors.iter().any(|actor| cited.contains(actor));
         clients.sort_by_key(|row| (!is_cited(row), row.actors[0]));
-        let servers = lanes.servers.iter().map(|lane| Row::of_server(lane, lanes));
-        let mut rows: Vec<Row> = servers.chain(clients).collect();
+        let mut rows: Vec<Row> = lanes
+            .servers
+            .iter()
+            .map(|lane| Row::of_server(lane, lanes))
+            .chain(clients)
+            .collect();
         if lanes.servers.len() > ORDERED_SERVERS_MAX {
             rows.sort_by_key(|row| !is_cited(row));
         }

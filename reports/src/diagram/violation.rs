@@ -149,8 +149,11 @@ impl Place {
     fn of(Citation { time, source }: Citation, lanes: &Lanes, rows: &Rows) -> Option<Place> {
         let operation = match source {
             Source::Client { record, .. } => record.and_then(|record| {
-                let mut all = lanes.clients.iter().flat_map(|lane| &lane.operations);
-                all.find(|op| op.invoke == record || op.end == Some(record))
+                lanes
+                    .clients
+                    .iter()
+                    .flat_map(|lane| &lane.operations)
+                    .find(|op| op.invoke == record || op.end == Some(record))
             }),
             Source::Server { .. } | Source::Machine { .. } | Source::Stall => None,
         };
@@ -178,14 +181,16 @@ fn find_last_join(lanes: &Lanes) -> Option<u64> {
 
 /// Links each mark to the next, and the last to the first, with the name of its dependency.
 fn link_cycle(cycle: &[(usize, &str)]) -> Vec<Link> {
-    let pairs = cycle.iter().zip(cycle.iter().cycle().skip(1));
-    let links = pairs.map(|(&(from, dependency), &(to, _))| Link {
-        from,
-        to,
-        text: dependency.into(),
-        is_directed: true,
-    });
-    links.collect()
+    cycle
+        .iter()
+        .zip(cycle.iter().cycle().skip(1))
+        .map(|(&(from, dependency), &(to, _))| Link {
+            from,
+            to,
+            text: dependency.into(),
+            is_directed: true,
+        })
+        .collect()
 }
 
 /// Links each mark to the next in time. Simultaneous events are already aligned and get no link.
@@ -234,8 +239,11 @@ mod tests {
     }
 
     fn links(violation: &Violation) -> Vec<(usize, usize, &str)> {
-        let links = violation.links.iter();
-        links.map(|it| (it.from, it.to, &*it.text)).collect()
+        violation
+            .links
+            .iter()
+            .map(|it| (it.from, it.to, &*it.text))
+            .collect()
     }
 
     #[test]

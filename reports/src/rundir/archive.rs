@@ -48,8 +48,11 @@ fn decode(file: File) -> io::Result<BTreeMap<String, Vec<u8>>> {
     for entry in archive.entries()?.raw(true) {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let name = path.strip_prefix(RUN).filter(|name| FILES.contains(name));
-        let Some(name) = name.filter(|_| entry.size() <= FILE_BYTES_MAX) else {
+        let Some(name) = path
+            .strip_prefix(RUN)
+            .filter(|name| FILES.contains(name))
+            .filter(|_| entry.size() <= FILE_BYTES_MAX)
+        else {
             return Err(io::Error::other(format!("unexpected entry `{path}`")));
         };
         let mut bytes = Vec::new();

@@ -340,11 +340,9 @@ impl Outcome {
 
     /// Returns the limits of the simulator that may have affected the verdict, one per line.
     pub fn caveats(&self) -> Vec<String> {
-        let lines = self
-            .unimplemented
+        self.unimplemented
             .iter()
-            .filter(|_| self.verdict != Verdict::Valid);
-        lines
+            .filter(|_| self.verdict != Verdict::Valid)
             .map(|line| format!("not simulated, and rejected for {line}"))
             .chain(self.notes.iter().cloned())
             .collect()
@@ -352,8 +350,12 @@ impl Outcome {
 
     /// Returns the required probes that the run has not reached.
     pub fn missed_probes(&self) -> Vec<&str> {
-        let required = self.required_probes.iter().map(String::as_str);
-        Vec::from_iter(required.filter(|name| !self.probes.contains_key(*name)))
+        Vec::from_iter(
+            self.required_probes
+                .iter()
+                .map(String::as_str)
+                .filter(|name| !self.probes.contains_key(*name)),
+        )
     }
 
     pub fn new(seed: u64) -> Outcome {

@@ -74,7 +74,9 @@ fn label(x: f64, y: f64, text: &str) -> String {
 fn ticks(max: u64, steps_max: u64) -> impl Iterator<Item = u64> {
     let least = max.div_ceil(steps_max).max(1);
     let power = 10_u64.pow(least.ilog10());
-    let mut steps = [power, 2 * power, 5 * power].into_iter();
-    let step = steps.find(|step| *step >= least).unwrap_or(10 * power);
+    let step = [power, 2 * power, 5 * power]
+        .into_iter()
+        .find(|step| *step >= least)
+        .unwrap_or(10 * power);
     (0..=max / step).map(move |index| index * step)
 }

@@ -283,8 +283,12 @@ pub fn searches(summary: &SweepSummary) -> String {
             escape(&search.command),
             search.progress()
         );
-        let states = search.states.iter();
-        let rows = Vec::from_iter(states.map(|(name, it)| name_cell(name, "") + &counts(*it)));
+        let rows = Vec::from_iter(
+            search
+                .states
+                .iter()
+                .map(|(name, it)| name_cell(name, "") + &counts(*it)),
+        );
         out += &table("stops", &["Fault", "States", "Tried", "Failed"], &rows);
         let (mut tried, untried): (Vec<_>, _) =
             search.sites.iter().partition(|it| it.states.tried > 0);

@@ -31,8 +31,9 @@ fn index(runs: impl IntoIterator<Item = SweepRun>) -> String {
 
 /// Asserts that the page, with its tags replaced by spaces, contains each phrase.
 fn assert_shows(page: &str, phrases: &[&str]) {
-    let texts = page.split('<').filter_map(|part| part.split_once('>'));
-    let words: Vec<&str> = texts
+    let words: Vec<&str> = page
+        .split('<')
+        .filter_map(|part| part.split_once('>'))
         .flat_map(|(_, text)| text.split_whitespace())
         .collect();
     let text = words.join(" ");

@@ -124,8 +124,9 @@ impl Sort {
 
 /// Returns the id of each `server N` in `text`.
 fn servers_in(text: &str) -> impl Iterator<Item = u16> {
-    let rests = text.split("server ").skip(1);
-    rests.filter_map(|it| it.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
+    text.split("server ")
+        .skip(1)
+        .filter_map(|it| it.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
 }
 
 /// Returns those of `servers` on which an event changes `subject`. `None` owns the shared state.

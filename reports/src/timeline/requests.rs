@@ -81,8 +81,9 @@ fn completed_id(record: &ClientRecord) -> Option<i32> {
 fn request_of(history: &[ClientRecord], index: usize) -> Option<usize> {
     let record = history.get(index)?;
     let id = invoked_id(record).or(completed_id(record))?;
-    let mut earlier = history[..=index].iter();
-    earlier.rposition(|it| it.process == record.process && invoked_id(it) == Some(id))
+    history[..=index]
+        .iter()
+        .rposition(|it| it.process == record.process && invoked_id(it) == Some(id))
 }
 
 fn response_to(history: &[ClientRecord], index: usize) -> Option<usize> {

@@ -47,11 +47,10 @@ impl Certificate {
             };
             return Ok(names.iter().filter_map(host).collect());
         }
-        let names = fields
+        let last = fields
             .subject()
             .iter()
-            .filter(|attribute| uses_common_name && attribute.oid == COMMON_NAME);
-        let last = names
+            .filter(|attribute| uses_common_name && attribute.oid == COMMON_NAME)
             .last()
             .and_then(|name| crate::subject::text(&name.value));
         Ok(last.into_iter().map(String::from).collect())

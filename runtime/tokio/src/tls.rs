@@ -187,8 +187,10 @@ impl Tls {
         let text = fs::read_to_string(path);
         let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         let value = |key: &str| {
-            let mut lines = text.lines().filter_map(|line| line.split_once('='));
-            let (_, value) = lines.rfind(|(name, _)| name.trim() == key)?;
+            let (_, value) = text
+                .lines()
+                .filter_map(|line| line.split_once('='))
+                .rfind(|(name, _)| name.trim() == key)?;
             Some(value.trim()).filter(|value| !value.is_empty())
         };
         if !value("zookeeper.client.secure").is_some_and(|it| it.eq_ignore_ascii_case("true")) {

@@ -129,8 +129,12 @@ impl Trust {
     ) -> Result<(), Error> {
         let converted = Version3::new(certificate).map_err(malformed)?;
         let parsed = EndEntityCert::try_from(&converted.certificate).map_err(rejected)?;
-        let adapted = self.algorithms.all.iter().map(|one| converted.adapt(*one));
-        let adapted: Vec<_> = adapted.collect();
+        let adapted: Vec<_> = self
+            .algorithms
+            .all
+            .iter()
+            .map(|one| converted.adapt(*one))
+            .collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
             adapted.iter().map(|one| one as _).collect();
         let intermediates = without_repeated_subjects(intermediates);
@@ -186,12 +190,14 @@ fn check_issuers(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
 fn without_repeated_subjects<'a>(chain: &'a [CertificateDer<'_>]) -> Vec<CertificateDer<'a>> {
     let mut subjects = BTreeSet::new();
     let mut may_repeat = true;
-    let kept = chain.iter().filter(|certificate| {
-        webpki::anchor_from_trusted_cert(certificate).is_ok_and(|parsed| {
-            subjects.insert(parsed.subject.to_vec()) || std::mem::take(&mut may_repeat)
+    chain
+        .iter()
+        .filter(|certificate| {
+            webpki::anchor_from_trusted_cert(certificate).is_ok_and(|parsed| {
+                subjects.insert(parsed.subject.to_vec()) || std::mem::take(&mut may_repeat)
+            })
         })
-    });
-    kept.map(|certificate| certificate.as_ref().into())
+        .map(|certificate| certificate.as_ref().into())
         .collect()
 }
 

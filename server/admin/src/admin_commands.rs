@@ -145,10 +145,8 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
     match command {
         "configuration" => {
             let conf = cfg.conf(dir_sizes(cfg));
-            let settings = conf
-                .lines()
-                .take_while(|line| !line.starts_with("membership"));
-            settings
+            conf.lines()
+                .take_while(|line| !line.starts_with("membership"))
                 .filter_map(|line| setting(line, snake_case))
                 .collect()
         }
@@ -168,8 +166,11 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
         }
         "get_trace_mask" => json!({"tracemask": TRACE_MASK}),
         "hash" => {
-            let digests = server.statistics().digests.iter();
-            let digests = digests.map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest}));
+            let digests = server
+                .statistics()
+                .digests
+                .iter()
+                .map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest}));
             json!({"digests": digests.collect::<Vec<_>>()})
         }
         "is_read_only" => json!({"read_only": server.clients().is_read_only()}),
@@ -194,15 +195,17 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
         "monitor" => rows(server, now).into_iter().collect(),
         "observers" => {
             let learners = server.zab().map_or_else(Vec::new, Zab::synced_learners);
-            let observers = learners.iter().filter(|learner| learner.observer);
-            let observers = observers.map(|observer| {
-                json!({
-                    "sid": observer.server.0,
-                    "established": unix_ms(observer.since, now),
-                    "last_zxid": observer.sent.to_wire(),
+            let observers: Vec<Value> = learners
+                .iter()
+                .filter(|learner| learner.observer)
+                .map(|observer| {
+                    json!({
+                        "sid": observer.server.0,
+                        "established": unix_ms(observer.since, now),
+                        "last_zxid": observer.sent.to_wire(),
+                    })
                 })
-            });
-            let observers: Vec<Value> = observers.collect();
+                .collect();
             json!({"synced_observers": observers.len(), "observers": observers})
         }
         "server_stats" => server_stats(cfg, server, now),
@@ -211,12 +214,11 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
             stats["secure_connections"] = json!([]);
             stats
         }
-        "system_properties" => {
-            let settings = cfg.settings.iter();
-            settings
-                .map(|(key, value)| (format!("zookeeper.{key}"), json!(value)))
-                .collect()
-        }
+        "system_properties" => cfg
+            .settings
+            .iter()
+            .map(|(key, value)| (format!("zookeeper.{key}"), json!(value)))
+            .collect(),
         "voting_view" if !is_peer(server) => json!({"current_config": {}}),
         "voting_view" => {
             let voters = server.roles().voters;

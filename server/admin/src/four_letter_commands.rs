@@ -84,8 +84,9 @@ pub fn respond(
         let problems = server.problems(now);
         let problems = problems.iter().map(ToString::to_string);
         let mismatch = server.service().digest_check().mismatch();
-        let problems = problems.chain(mismatch.iter().map(ToString::to_string));
-        let warnings = problems.chain(pending_changes(server));
+        let warnings = problems
+            .chain(mismatch.iter().map(ToString::to_string))
+            .chain(pending_changes(server));
         out.extend(warnings.map(|warning| format!("{PROBLEM}{warning}\n")));
     }
     Some((Listing::new(vec![out.into()]), input))

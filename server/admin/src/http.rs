@@ -526,8 +526,9 @@ fn not_responding() -> Page {
 }
 
 fn links() -> String {
-    let names = admin_commands::COMMANDS.iter().map(|names| names[0]);
-    names
+    admin_commands::COMMANDS
+        .iter()
+        .map(|names| names[0])
         .map(|name| format!("<a href=\"/commands/{name}\">{name}</a><br/>\n"))
         .collect()
 }

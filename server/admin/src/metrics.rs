@@ -285,8 +285,9 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         .into_iter()
         .map(|(name, value)| (name, Metric::Gauge(value)));
     let counters = counters.map(|(name, count)| (name, Metric::Counter(json!(count))));
-    let cpu_time = usage.map(|usage| Metric::Counter(json!(usage.cpu_seconds)));
-    let cpu_time = cpu_time.map(|metric| ("process_cpu_seconds_total", metric));
+    let cpu_time = usage
+        .map(|usage| Metric::Counter(json!(usage.cpu_seconds)))
+        .map(|metric| ("process_cpu_seconds_total", metric));
     let counters = counters.into_iter().chain(cpu_time);
     let summaries = summaries.map(|(name, times)| (name, Metric::Summary(times)));
     let by_namespace = |sizes: fn(&NamespaceTraffic) -> Sizes| {
@@ -438,8 +439,10 @@ pub fn prometheus(server: &Server, now: Now) -> String {
             "gauge" if name.ends_with("_count") => "untyped",
             allowed => allowed,
         };
-        let mut texts = HELP.lines().filter_map(|line| line.split_once(": "));
-        let help = texts.find(|(known, _)| *known == name);
+        let help = HELP
+            .lines()
+            .filter_map(|line| line.split_once(": "))
+            .find(|(known, _)| *known == name);
         let help = help.map_or("requests of this type", |(_, help)| help);
         let written = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}\n{values}");
         written.expect("writing to a string succeeds");

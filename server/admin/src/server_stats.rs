@@ -151,9 +151,11 @@ pub fn op_name(op: i32) -> &'static str {
 /// The sizes of the data directory and the log directory, bytes.
 pub fn dir_sizes(cfg: &ZooCfg) -> [u64; 2] {
     let size = |dir: &PathBuf| {
-        let files = fs::read_dir(own_dir(dir)).into_iter().flatten().flatten();
-        let files = files.filter_map(|file| file.metadata().ok());
-        files
+        fs::read_dir(own_dir(dir))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|file| file.metadata().ok())
             .filter(|file| file.is_file())
             .map(|file| file.len())
             .sum()

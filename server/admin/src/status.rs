@@ -62,11 +62,15 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
         let listed = cfg.servers.iter().filter(|(_, line)| !line.is_wildcard());
         servers.extend(listed.map(|(id, line)| (*id, line.clone())));
     }
-    let voters = servers.iter().filter(|(_, line)| !line.observes);
-    let voters: Vec<String> = voters.map(|(id, _)| id.to_string()).collect();
-    let members = servers.iter();
-    let members = members.map(|(id, line)| (id.to_string(), endpoint(id, line)));
-    let mut members: Vec<_> = members.collect();
+    let voters: Vec<String> = servers
+        .iter()
+        .filter(|(_, line)| !line.observes)
+        .map(|(id, _)| id.to_string())
+        .collect();
+    let mut members: Vec<_> = servers
+        .iter()
+        .map(|(id, line)| (id.to_string(), endpoint(id, line)))
+        .collect();
     if members.is_empty() {
         members.push((cfg.me.to_string(), local));
     }
@@ -92,10 +96,12 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
         });
         responses.push((id, at, response));
     }
-    let states = responses
+    let newest = responses
         .iter()
-        .filter_map(|(_, _, state)| state.as_ref().ok());
-    let newest = states.map(|(_, zxid)| *zxid).max().unwrap_or(Zxid::ZERO);
+        .filter_map(|(_, _, state)| state.as_ref().ok())
+        .map(|(_, zxid)| *zxid)
+        .max()
+        .unwrap_or(Zxid::ZERO);
     let mut text = String::new();
     for (id, at @ Endpoint { host, port, .. }, response) in &responses {
         let state = match response {
@@ -182,9 +188,10 @@ impl Endpoint {
     fn of(id: ServerId, member: &Member, cfg: &ZooCfg, tls: Option<&Arc<Tls>>) -> Endpoint {
         let secure = secure_addr(cfg).filter(|_| tls.is_some());
         let own = secure.unwrap_or(cfg.client_addr);
-        let mut lines = [member].into_iter().chain(cfg.servers.get(&id));
-        let listed =
-            lines.find_map(|line| secure.map_or(&line.client, |_| &line.secure_client).clone());
+        let listed = [member]
+            .into_iter()
+            .chain(cfg.servers.get(&id))
+            .find_map(|line| secure.map_or(&line.client, |_| &line.secure_client).clone());
         let (host, port) = listed.unwrap_or((None, own.port()));
         let is_local = |ip: IpAddr| ip.is_unspecified() || ip.is_loopback();
         let host = if id == cfg.me && !own.ip().is_unspecified() {

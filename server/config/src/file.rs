@@ -190,11 +190,12 @@ impl File<'_> {
         // As in ZooKeeper's `FourLetterCommands`: health checks need `srvr`, and the clients of a
         // read-only server need `isro` to find a read-write server.
         let always = ["srvr"].into_iter().chain(read_only_mode.then_some("isro"));
-        let names = list
+        let names: BTreeSet<String> = list
             .split(',')
             .chain(always)
-            .map(|word| word.trim().to_string());
-        let names: BTreeSet<String> = names.filter(|word| !word.is_empty()).collect();
+            .map(|word| word.trim().to_string())
+            .filter(|word| !word.is_empty())
+            .collect();
         if names.contains("*") {
             return FOUR_LETTER_COMMANDS.map(str::to_string).into();
         }
@@ -325,8 +326,10 @@ impl File<'_> {
         let section = self.text("sasl.serverconfig");
         let section = section.as_deref().unwrap_or("Server");
         let Some((line, path)) = self.take("java.security.auth.login.config") else {
-            let mut lines = self.lines.iter();
-            let sasl = lines.find(|(_, (_, value))| value.ends_with(".SASLAuthenticationProvider"));
+            let sasl = self
+                .lines
+                .iter()
+                .find(|(_, (_, value))| value.ends_with(".SASLAuthenticationProvider"));
             if let Some((key, (line, _))) = sasl {
                 self.warn(format!(
                     "line {line}: {key}: SASL requires java.security.auth.login.config, \
@@ -494,8 +497,11 @@ impl File<'_> {
         let Some((line, path)) = self.take("dynamicConfigFile") else {
             return self.server_lines();
         };
-        let mut keys = self.lines.iter();
-        if let Some((key, (at, _))) = keys.find(|(key, _)| key.starts_with("server.")) {
+        if let Some((key, (at, _))) = self
+            .lines
+            .iter()
+            .find(|(key, _)| key.starts_with("server."))
+        {
             return invalid(format!(
                 "line {at}: {key} cannot be combined with dynamicConfigFile; either edit the \
                  server.N lines in {path}, or list all servers here and remove line {line}"
@@ -508,10 +514,12 @@ impl File<'_> {
         let mut diagnostics = Diagnostics::default();
         let servers = File::parse(&bytes, Flags::new(), &mut diagnostics)
             .and_then(|mut file| file.server_lines());
-        let warnings = diagnostics.warnings.iter();
-        self.diagnostics
-            .warnings
-            .extend(warnings.map(|warning| format!("{path}: {warning}")));
+        self.diagnostics.warnings.extend(
+            diagnostics
+                .warnings
+                .iter()
+                .map(|warning| format!("{path}: {warning}")),
+        );
         servers.map_err(|error| ConfigError(format!("{path}: {error}")))
     }
 
@@ -553,9 +561,11 @@ impl File<'_> {
                 .iter()
                 .any(|word| key.contains(word))
         };
-        let shown = self.lines.iter().filter(|(key, _)| !is_secret(key));
-        let shown = shown.map(|(key, (_, value))| (key.clone(), value.clone()));
-        shown.collect()
+        self.lines
+            .iter()
+            .filter(|(key, _)| !is_secret(key))
+            .map(|(key, (_, value))| (key.clone(), value.clone()))
+            .collect()
     }
 }
 

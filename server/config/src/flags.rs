@@ -72,17 +72,21 @@ pub(crate) fn describe_sources(path: &Path) -> Vec<String> {
 }
 
 fn environment() -> Variables {
-    let variables = env::vars_os().filter_map(|(name, value)| {
-        Some((name.into_string().ok()?, value.to_string_lossy().into()))
-    });
-    variables.collect()
+    env::vars_os()
+        .filter_map(|(name, value)| {
+            Some((name.into_string().ok()?, value.to_string_lossy().into()))
+        })
+        .collect()
 }
 
 /// The scripts that apply to a configuration directory, in the order in which they are sourced.
 fn scripts(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_debian = dir.join(DEBIAN_SCRIPTS[0]).is_file();
-    let debian = DEBIAN_SCRIPTS.into_iter().filter(move |_| is_debian);
-    debian.chain(SCRIPTS).map(|name| dir.join(name))
+    DEBIAN_SCRIPTS
+        .into_iter()
+        .filter(move |_| is_debian)
+        .chain(SCRIPTS)
+        .map(|name| dir.join(name))
 }
 
 /// Applies the assignments in the scripts of the configuration file at `path`.
@@ -337,8 +341,10 @@ mod tests {
     fn found(script: &str) -> Option<String> {
         let mut variables = Variables::from([("JVMFLAGS".into(), "-Dzookeeper.a=0".into())]);
         script::assign(script, &mut variables).ok()?;
-        let found = flags(&variables).ok()?.into_iter();
-        let found = found.map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("?")));
+        let found = flags(&variables)
+            .ok()?
+            .into_iter()
+            .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("?")));
         Some(found.collect::<Vec<_>>().join(" "))
     }
 }

@@ -35,9 +35,11 @@ pub(crate) fn kerberos(text: &str, section: &str) -> Result<Option<BTreeMap<Stri
         return Ok(None);
     }
     options.retain(|key, _| ["principal", "keyTab", "useKeytab"].contains(&key.as_str()));
-    let options = options.into_iter();
-    let options = options.map(|(key, (line, value))| Ok((key, expand(line, &value)?)));
-    options.collect::<Result<_>>().map(Some)
+    options
+        .into_iter()
+        .map(|(key, (line, value))| Ok((key, expand(line, &value)?)))
+        .collect::<Result<_>>()
+        .map(Some)
 }
 
 /// The options of all login modules in this section, or `None` if there is no such section.

@@ -336,8 +336,10 @@ fn unlisted(key: &str, value: &str) -> Effect {
         None => format!("unknown key {key}"),
     };
     let affects_security = |intended: &String| {
-        let protections = UNSUPPORTED_SECURITY.iter().map(|setting| setting.key);
-        let mut security_keys = protections.chain(SECURITY_KEYS.iter().copied());
+        let mut security_keys = UNSUPPORTED_SECURITY
+            .iter()
+            .map(|setting| setting.key)
+            .chain(SECURITY_KEYS.iter().copied());
         intended.starts_with("server.") || security_keys.any(|key| key == intended)
     };
     if intended.as_ref().is_some_and(affects_security) && !value.eq_ignore_ascii_case("false") {
@@ -364,8 +366,8 @@ fn intended(key: &str) -> Option<String> {
     let known = SUPPORTED
         .iter()
         .copied()
-        .chain(IRRELEVANT.split_whitespace());
-    let known = known.chain(UNSUPPORTED_SECURITY.iter().map(|setting| setting.key));
+        .chain(IRRELEVANT.split_whitespace())
+        .chain(UNSUPPORTED_SECURITY.iter().map(|setting| setting.key));
     let known = known.chain(UNSUPPORTED.iter().map(|(known, _)| *known));
     let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &key);
     let (distance, nearest) = known.map(|known| (distance(known), known)).min()?;

@@ -658,11 +658,10 @@ mod tests {
         let prometheus = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
         let ports = |lines: &str| {
             let cfg = parse(format!("{ONE}{lines}")).unwrap();
-            let ports = cfg
-                .http
+            cfg.http
                 .iter()
-                .map(|port| (port.addr.to_string(), port.commands == Commands::All));
-            ports.collect::<Vec<_>>()
+                .map(|port| (port.addr.to_string(), port.commands == Commands::All))
+                .collect::<Vec<_>>()
         };
         let at = |addr: &str, commands| (addr.to_string(), commands);
         assert_eq!(ports(""), []);

@@ -47,9 +47,10 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
 
 /// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
 pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
-    let properties = read(bytes)?.into_iter();
-    let starts = properties.filter_map(|it| unwanted(it.key.trim()).then_some(it.line));
-    let starts: Vec<usize> = starts.collect();
+    let starts: Vec<usize> = read(bytes)?
+        .into_iter()
+        .filter_map(|it| unwanted(it.key.trim()).then_some(it.line))
+        .collect();
     let mut kept = Vec::new();
     let mut is_dropping = false;
     for (number, line) in (1..).zip(decode(bytes).lines()) {

@@ -123,8 +123,7 @@ impl Script<'_> {
     }
 
     fn command(&mut self, words: &[String]) -> Option<()> {
-        let assignments = words.iter().map_while(|word| assignment(word));
-        let assignments: Vec<_> = assignments.collect();
+        let assignments: Vec<_> = words.iter().map_while(|word| assignment(word)).collect();
         let words = &words[assignments.len()..];
         // Assignments before a command may apply only to that command.
         self.is_chained |= !assignments.is_empty() && !words.is_empty();
@@ -156,10 +155,10 @@ impl Script<'_> {
             _ if name.contains([OPAQUE, UNKNOWN]) => return None,
             _ if words.iter().any(|word| mentions_a_setting(word)) => return None,
             _ => {
-                let names = words
+                words
                     .iter()
-                    .flat_map(|word| word.split(|char| !is_letter(char)));
-                names.for_each(|name| self.forget(name));
+                    .flat_map(|word| word.split(|char| !is_letter(char)))
+                    .for_each(|name| self.forget(name));
             }
         }
         Some(())
@@ -185,14 +184,16 @@ impl Script<'_> {
             return;
         }
         let has = |value: &str, word| value.split_whitespace().any(|other| other == word);
-        let words = old.split_whitespace().chain(new.split_whitespace());
-        let words = words.map(|word| {
-            if has(old, word) && has(&new, word) {
-                word.to_string()
-            } else {
-                format!("{word}{UNKNOWN}")
-            }
-        });
+        let words = old
+            .split_whitespace()
+            .chain(new.split_whitespace())
+            .map(|word| {
+                if has(old, word) && has(&new, word) {
+                    word.to_string()
+                } else {
+                    format!("{word}{UNKNOWN}")
+                }
+            });
         let mut seen = BTreeSet::new();
         let words: Vec<String> = words.filter(|word| seen.insert(word.clone())).collect();
         // Whitespace at either end separates the value from adjacent text.

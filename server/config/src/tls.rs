@@ -207,8 +207,11 @@ impl File<'_> {
         let Some((line, list)) = self.peek(key) else {
             return Ok(suites.clone());
         };
-        let names = list.split(',').map(str::trim);
-        let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+        let mut names: Vec<&str> = list
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .collect();
         let selected = select(suites, &names);
         if selected.is_empty() {
             return invalid(format!(

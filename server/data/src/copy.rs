@@ -76,8 +76,9 @@ impl StoreDirs {
 
     /// The paths of the finished files, by name. A directory that cannot be listed counts as empty.
     fn files(&self) -> BTreeMap<String, PathBuf> {
-        let files = self.dirs().flat_map(|dir| dir.read_dir()).flatten();
-        files
+        self.dirs()
+            .flat_map(|dir| dir.read_dir())
+            .flatten()
             .flatten()
             .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
             .filter(|(name, _)| !name.starts_with('.') && !name.ends_with(".tmp"))
@@ -248,8 +249,9 @@ impl StoreDirs {
         else {
             return Ok(());
         };
-        let files = self.files().into_values();
-        let sizes: Vec<u64> = files
+        let sizes: Vec<u64> = self
+            .files()
+            .into_values()
             .flat_map(fs::metadata)
             .map(|file| file.len())
             .collect();

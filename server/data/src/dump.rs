@@ -23,16 +23,21 @@ pub fn dump(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
     let own = read_file(&name, &Bytes::from(bytes));
     let lines: Vec<String> = match own {
         Some(FileContent::Log(entries)) => {
-            let txns = entries.iter().map(|entry| txn::decode(&entry.payload));
-            let lines = txns.map(|txn| txn.map(|(header, txn)| txn_line(&header, &txn)));
-            let lines: Result<_, _> = lines.collect();
+            let lines: Result<_, _> = entries
+                .iter()
+                .map(|entry| txn::decode(&entry.payload))
+                .map(|txn| txn.map(|(header, txn)| txn_line(&header, &txn)))
+                .collect();
             lines.map_err(|error| at(path, error))?
         }
         Some(FileContent::Snapshot(body)) => {
             let database = Database::load(&body).map_err(|error| at(path, error))?;
             let sessions = database.sessions().iter().map(session_line);
-            let nodes = database.tree().nodes().into_iter();
-            let nodes = nodes.map(|n| node_line(n.path(), n.data(), n.acl(), n.stored()));
+            let nodes = database
+                .tree()
+                .nodes()
+                .into_iter()
+                .map(|n| node_line(n.path(), n.data(), n.acl(), n.stored()));
             sessions.chain(nodes).collect()
         }
         None if name.starts_with("snapshot") => {
@@ -244,13 +249,15 @@ fn body(txn: &Txn) -> Body<'_> {
 }
 
 fn members(members: &MemberEntries) -> Vec<Member> {
-    let members = members.iter().map(|(id, member)| Member {
-        id: id.0,
-        observer: member.observes,
-        incarnation: member.incarnation.as_ref().map(ToString::to_string),
-        line: member.line.as_ref().map(ToString::to_string),
-    });
-    members.collect()
+    members
+        .iter()
+        .map(|(id, member)| Member {
+            id: id.0,
+            observer: member.observes,
+            incarnation: member.incarnation.as_ref().map(ToString::to_string),
+            line: member.line.as_ref().map(ToString::to_string),
+        })
+        .collect()
 }
 
 /// Converts node data to a string, with `\xNN` escapes if it is not UTF-8.
@@ -266,8 +273,10 @@ fn entries(acl: &[Acl]) -> Vec<String> {
 /// Formats permissions as `zkCli.sh` does.
 fn letters(perms: i32) -> String {
     let all = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
-    let held = all.iter().filter(|(bit, _)| perms & bit != 0);
-    held.map(|(_, letter)| letter).collect()
+    all.iter()
+        .filter(|(bit, _)| perms & bit != 0)
+        .map(|(_, letter)| letter)
+        .collect()
 }
 
 #[cfg(test)]

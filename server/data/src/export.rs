@@ -111,8 +111,7 @@ pub async fn export(
 }
 
 fn has_ttl_nodes(database: &Database) -> bool {
-    let mut nodes = database.tree().nodes().into_iter();
-    nodes.any(|node| {
+    database.tree().nodes().into_iter().any(|node| {
         matches!(
             Owner::of_stored(node.stored().ephemeral_owner),
             Owner::Ttl { .. }

@@ -52,13 +52,17 @@ impl History {
             }
             Ok(headers)
         };
-        let bound = options.until.map(|until| until.resolve(headers));
-        let bound = bound.transpose()?;
+        let bound = options
+            .until
+            .map(|until| until.resolve(headers))
+            .transpose()?;
         let mut unreadable = Vec::new();
         let found = choose_snapshot(&snapshots, bound, &mut unreadable);
         let Some((start, snapshot)) = found.or_else(|| empty_start(&logs)) else {
-            let errors = unreadable.into_iter().map(|(_, error)| error);
-            let errors = errors.reduce(|all, error| anyhow!("{all:#}\n{error:#}"));
+            let errors = unreadable
+                .into_iter()
+                .map(|(_, error)| error)
+                .reduce(|all, error| anyhow!("{all:#}\n{error:#}"));
             return Err(errors.unwrap_or_else(|| match bound {
                 Some(zxid) => {
                     let hint = "choose a later point, or use an older backup";
@@ -244,8 +248,11 @@ impl History {
     /// of two, the last two zxids whose counters are multiples of it. Voters whose logs end close
     /// to each other therefore have a recent zxid in common.
     fn choose_compared(&self, first: Zxid) -> BTreeSet<Zxid> {
-        let logged = self.txns.iter().map(|txn| txn.header.zxid);
-        let logged = logged.flat_map(|zxid| epoch_start(zxid).into_iter().chain([zxid]));
+        let logged = self
+            .txns
+            .iter()
+            .map(|txn| txn.header.zxid)
+            .flat_map(|zxid| epoch_start(zxid).into_iter().chain([zxid]));
         let start = Some(self.start).filter(|start| start.counter() > 0);
         let newest_first = start.into_iter().chain(logged).rev();
         let mut chosen = BTreeSet::new();

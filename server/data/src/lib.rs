@@ -399,8 +399,10 @@ fn find_store(from: &Path, from_logs: &Path) -> anyhow::Result<Option<StoreDirs>
             .iter()
             .any(|it| dir.join(it).exists())
     };
-    let mut candidates = [from.into(), own_dir(from)].into_iter();
-    let Some(dir) = candidates.find(|dir: &PathBuf| has_epochs(dir)) else {
+    let Some(dir) = [from.into(), own_dir(from)]
+        .into_iter()
+        .find(|dir: &PathBuf| has_epochs(dir))
+    else {
         return Ok(None);
     };
     let apache = from.join(APACHE_DIR);
@@ -411,8 +413,9 @@ fn find_store(from: &Path, from_logs: &Path) -> anyhow::Result<Option<StoreDirs>
             "both {own} and {apache} contain data, and one may be outdated: specify one of them with --from"
         );
     }
-    let logs = Some(own_dir(from_logs)).filter(|logs| logs.is_dir());
-    let logs = logs.unwrap_or_else(|| from_logs.into());
+    let logs = Some(own_dir(from_logs))
+        .filter(|logs| logs.is_dir())
+        .unwrap_or_else(|| from_logs.into());
     if !zookeeper::files(&logs, "log").is_ok_and(|files| !files.is_empty()) {
         let hint = "specify the dataLogDir with --from-logs";
         return Err(at(&logs, format!("no transaction log found: {hint}")));

@@ -80,8 +80,12 @@ pub struct State<'a> {
 
 impl<'a> From<&'a Database> for State<'a> {
     fn from(database: &'a Database) -> State<'a> {
-        let nodes = database.tree().nodes().into_iter();
-        let nodes = nodes.map(|node| (node.path(), node.into())).collect();
+        let nodes = database
+            .tree()
+            .nodes()
+            .into_iter()
+            .map(|node| (node.path(), node.into()))
+            .collect();
         State::new(Source::List(nodes), database.sessions(), [])
     }
 }
@@ -160,8 +164,10 @@ impl<'a> State<'a> {
     pub fn nodes(&self) -> impl Iterator<Item = PathAndNode<'a>> {
         let source = self.source.nodes().zip(&self.is_final);
         let unchanged = source.filter_map(|(node, is_final)| is_final.then_some(node));
-        let indexed = self.nodes.iter().map(|(path, node)| (*path, *node));
-        indexed.chain(unchanged)
+        self.nodes
+            .iter()
+            .map(|(path, node)| (*path, *node))
+            .chain(unchanged)
     }
 
     /// Looks up one of the nodes that every tree has.
@@ -184,20 +190,20 @@ impl<'a> State<'a> {
     /// nodes of unknown sessions. If a lock holder's session is missing on one server, that
     /// server's checksum therefore differs from the others.
     pub fn checksum(&self) -> u64 {
-        let lost = self
-            .ephemerals
+        self.ephemerals
             .iter()
-            .filter(|(owner, _)| !self.sessions.contains(**owner));
-        let lost = lost.flat_map(|(_, paths)| paths);
-        lost.map(|path| self.nodes[path].checksum(path))
+            .filter(|(owner, _)| !self.sessions.contains(**owner))
+            .flat_map(|(_, paths)| paths)
+            .map(|path| self.nodes[path].checksum(path))
             .fold(self.sums.checksum.0, u64::wrapping_sub)
     }
 
     /// The greatest zxid in the nodes.
     pub fn newest_change(&self) -> Zxid {
-        let changes = self.nodes.iter();
-        let changes = changes.map(|(path, node)| newest_in(path, node.stat));
-        changes.fold(self.newest_final, Zxid::max)
+        self.nodes
+            .iter()
+            .map(|(path, node)| newest_in(path, node.stat))
+            .fold(self.newest_final, Zxid::max)
     }
 
     /// Adds or replaces a node that is not final, whether it has a parent or not.
@@ -455,8 +461,11 @@ mod tests {
                 stored.acl = &[];
             }
             nodes.push((node.path(), stored));
-            let names = tree.child_names(node).into_iter();
-            left.extend(names.map(|name| format!("{}/{name}", path.trim_end_matches('/'))));
+            left.extend(
+                tree.child_names(node)
+                    .into_iter()
+                    .map(|name| format!("{}/{name}", path.trim_end_matches('/'))),
+            );
         }
         State::new(
             Source::List(nodes),

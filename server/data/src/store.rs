@@ -94,10 +94,13 @@ pub async fn read(
     let entry = log.iter().rfind(|entry| entry.zxid == last);
     let time_ms = match entry.map(|entry| txn::decode(&entry.payload)) {
         Some(Ok((header, _))) => header.time_ms,
-        Some(Err(_)) | None => {
-            let nodes = database.tree().nodes().into_iter();
-            nodes.map(|node| node.stored().mtime).max().unwrap_or(0)
-        }
+        Some(Err(_)) | None => database
+            .tree()
+            .nodes()
+            .into_iter()
+            .map(|node| node.stored().mtime)
+            .max()
+            .unwrap_or(0),
     };
     Ok(ServerData {
         files: epochs.files,

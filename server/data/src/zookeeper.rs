@@ -538,8 +538,11 @@ mod tests {
         let database = database();
         let bytes = snapshot_of(&database);
         let snapshot = Snapshot::parse(bytes.to_vec()).expect("the snapshot is intact");
-        let nodes = database.tree().nodes().into_iter();
-        let nodes = nodes.map(|node| (node.path(), StoredNode::from(node)));
+        let nodes = database
+            .tree()
+            .nodes()
+            .into_iter()
+            .map(|node| (node.path(), StoredNode::from(node)));
         assert!(snapshot.nodes().eq(nodes));
         // This is the digest that ZooKeeper reports for an empty tree.
         let zxid = Zxid(1);

@@ -178,8 +178,11 @@ mod tests {
         log.append("third");
         log.append("fourth");
         let text = fs::read_to_string(path).expect("reads");
-        let lines = text.lines().filter_map(|line| line.split_once(" audit: "));
-        let lines: Vec<&str> = lines.map(|(_, line)| line).collect();
+        let lines: Vec<&str> = text
+            .lines()
+            .filter_map(|line| line.split_once(" audit: "))
+            .map(|(_, line)| line)
+            .collect();
         let gap = "operation=auditLog\tresult=failure\tlost=2";
         assert_eq!(lines, [gap, "third", "fourth"]);
     }

@@ -44,8 +44,11 @@ pub async fn recover(
         bail!(BootError::RecoveredWithoutLine);
     }
     let (lock, mut data) = data::read_stopped(cfg, store).await?;
-    let old = data.database.configuration().cloned();
-    let old = old.ok_or(RecoverError::NoEnsemble)?;
+    let old = data
+        .database
+        .configuration()
+        .cloned()
+        .ok_or(RecoverError::NoEnsemble)?;
     let me = ReplicaId {
         server: cfg.me,
         incarnation: data.incarnation.unwrap_or(store.new_incarnation),
@@ -60,10 +63,12 @@ pub async fn recover(
         return Ok(());
     }
     let now_ms = runtime.now().wall_ms;
-    let statuses = survey.values().flatten();
-    let members = statuses.filter(|status| status.ensemble == Some(old.ensemble));
-    let epochs = members.map(|status| status.state.epoch());
-    let accepted = epochs.fold(data.accepted, Epoch::max);
+    let accepted = survey
+        .values()
+        .flatten()
+        .filter(|status| status.ensemble == Some(old.ensemble))
+        .map(|status| status.state.epoch())
+        .fold(data.accepted, Epoch::max);
     let id = EnsembleId::new(rand::random());
     let record = force_new_ensemble(&mut data.database, me, accepted, id, now_ms)?;
     if data.is_partial {
@@ -215,8 +220,11 @@ async fn check_inbound(
 /// True if the address accepts a TCP connection. A failed status probe cannot distinguish a paused
 /// server from a lost host, because with TLS the probe times out in both cases.
 fn is_listening(address: &str, timeout: Duration) -> bool {
-    let mut addrs = address.to_socket_addrs().into_iter().flatten();
-    addrs.any(|addr| TcpStream::connect_timeout(&addr, timeout).is_ok())
+    address
+        .to_socket_addrs()
+        .into_iter()
+        .flatten()
+        .any(|addr| TcpStream::connect_timeout(&addr, timeout).is_ok())
 }
 
 fn position(data: &ServerData) -> Position {

@@ -80,13 +80,18 @@ impl Keytab {
         let kind = EncryptionType::from_number(number)?;
         let wanted = encrypted.key_version.map(|version| version as u32);
         let is_wanted = |version: u32| wanted.is_none_or(|wanted| wanted == version);
-        let keys = self.keys.iter().filter(|(_, key)| key.kind() == kind);
-        let mut keys: Vec<_> = keys.collect();
+        let mut keys: Vec<_> = self
+            .keys
+            .iter()
+            .filter(|(_, key)| key.kind() == kind)
+            .collect();
         // Keytabs for Active Directory often have wrong version numbers. As in Java, the newest key
         // is therefore tried even if its version differs.
         keys.sort_by_key(|(version, _)| Reverse((is_wanted(*version), *version)));
-        let mut attempts = keys.iter().take(ATTEMPTS_MAX);
-        let plain = attempts.find_map(|(_, key)| encrypted.decrypt(key, Usage::Ticket));
+        let plain = keys
+            .iter()
+            .take(ATTEMPTS_MAX)
+            .find_map(|(_, key)| encrypted.decrypt(key, Usage::Ticket));
         plain.ok_or_else(|| match keys.first() {
             None => Reason::UnsupportedEncryptionType.because(format!(
                 "the keytab has no key of type {number}: export the keytab again"

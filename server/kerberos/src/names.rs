@@ -80,8 +80,11 @@ impl Mapping {
     /// The id of a principal. If no rule applies, neither the host nor the realm is removed, which
     /// keeps a foreign realm's `hbase` distinct from the local one.
     pub fn id(&self, principal: &Principal) -> String {
-        let mut rules = self.rules.0.iter();
-        let short = rules.find_map(|rule| rule.apply(principal, &self.default_realm));
+        let short = self
+            .rules
+            .0
+            .iter()
+            .find_map(|rule| rule.apply(principal, &self.default_realm));
         // If the first matching rule yields a name with a separator, later rules are not tried.
         let Some(mut id) = short.filter(|short| !short.contains(['/', '@'])) else {
             return principal.to_string();

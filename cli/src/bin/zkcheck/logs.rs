@@ -27,8 +27,11 @@ impl LogArguments {
     /// # Errors
     /// A directory or file cannot be read. The message names it.
     pub fn orders(&self) -> anyhow::Result<Vec<Order>> {
-        let servers = self.servers.iter().map(|directories| read(directories));
-        let servers: anyhow::Result<Vec<Server>> = servers.collect();
+        let servers: anyhow::Result<Vec<Server>> = self
+            .servers
+            .iter()
+            .map(|directories| read(directories))
+            .collect();
         let orders = txnlog::orders(&servers?);
         if let Some(zxid) = txnlog::first_divergence(&orders) {
             print_error(&format!(

@@ -33,8 +33,7 @@ pub fn of_verdict(verdict: &Verdict, input: &mut Input) -> anyhow::Result<Outcom
             if summary.world == World::Closed {
                 object["resolved"] = summary.resolved.into();
             }
-            let bugs = summary.known_bugs.iter().map(json_of_bug);
-            object["known_bugs"] = bugs.collect();
+            object["known_bugs"] = summary.known_bugs.iter().map(json_of_bug).collect();
             Ok(Outcome {
                 status: Status::Valid,
                 text,

@@ -175,8 +175,10 @@ fn json_identifies_records_and_sessions_like_the_text_output() {
         serde_json::from_slice(&run(arguments, &wrong).stdout).unwrap()
     };
     let records = |object: &serde_json::Value| {
-        let records = object.as_array().unwrap().iter();
-        records
+        object
+            .as_array()
+            .unwrap()
+            .iter()
             .map(|one| one["record"].as_u64().unwrap())
             .collect::<Vec<_>>()
     };

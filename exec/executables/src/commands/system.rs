@@ -123,8 +123,8 @@ impl Executables {
 
     /// Names a path that a recorded run has looked up, and that has changed since.
     pub(crate) fn changed_input(&self, run: &Path) -> Option<String> {
-        let mut inputs = recorded_inputs(run).into_iter();
-        let changed = inputs
+        let changed = recorded_inputs(run)
+            .into_iter()
             .find(|(name, hash)| !is_listing(name) && self.spec.inputs.current_hash(name) != *hash);
         changed
             .map(|(name, _)| name)

@@ -130,8 +130,12 @@ impl AimedCuts {
     /// The kind of each fault that has not cut the power.
     pub fn unreached(&self) -> Vec<FaultKind> {
         let state = self.0.borrow();
-        let unreached = state.armed.iter().filter(|it| it.cuts == 0);
-        unreached.map(|it| it.aim.kind()).collect()
+        state
+            .armed
+            .iter()
+            .filter(|it| it.cuts == 0)
+            .map(|it| it.aim.kind())
+            .collect()
     }
 
     /// Ends the faults of a machine.

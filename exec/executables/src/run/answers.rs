@@ -108,8 +108,9 @@ pub fn kind_of(f: &str, argument: &Value) -> String {
 impl Kind {
     /// The latest invocation time of an operation that a responder in the scope has answered.
     pub fn answered_ns(&self, scope: &Scope) -> Option<u64> {
-        let all = self.answered_ns.iter();
-        all.filter_map(|(responder, at_ns)| scope.includes(*responder).then_some(*at_ns))
+        self.answered_ns
+            .iter()
+            .filter_map(|(responder, at_ns)| scope.includes(*responder).then_some(*at_ns))
             .max()
     }
 
@@ -193,8 +194,9 @@ impl Answers {
 
     /// The lines of the operations whose outcome is unknown.
     pub fn indeterminate_lines(&self) -> BTreeSet<usize> {
-        let attempts = self.kinds.values().flat_map(|it| it.attempts.values());
-        attempts
+        self.kinds
+            .values()
+            .flat_map(|it| it.attempts.values())
             .filter(|it| matches!(it.response, Response::Pending | Response::Info))
             .flat_map(|it| [it.call.line, it.line])
             .collect()

@@ -454,8 +454,10 @@ impl History {
 
     /// True if this machine has begun the final reads or polls of a log.
     pub fn has_final_reads(&self, host: &str) -> bool {
-        let mut own = self.events.iter().filter(|it| it.host == host);
-        own.any(|it| it.f == "final-read" || it.f == "final-poll")
+        self.events
+            .iter()
+            .filter(|it| it.host == host)
+            .any(|it| it.f == "final-read" || it.f == "final-poll")
     }
 
     pub fn answers(&self) -> &Answers {
@@ -504,10 +506,10 @@ impl History {
 
     /// The names of the operations whose `ok` is not among the first `lines` lines.
     pub fn successes_since(&self, lines: usize) -> impl Iterator<Item = &str> {
-        let successes = self.events[lines..]
+        self.events[lines..]
             .iter()
-            .filter(|it| it.r#type == Type::Ok);
-        successes.map(|it| it.f.as_str())
+            .filter(|it| it.r#type == Type::Ok)
+            .map(|it| it.f.as_str())
     }
 
     pub fn len(&self) -> usize {

@@ -45,17 +45,17 @@ impl<'a> Operator<'a> {
 
     /// The time of the next retry or timeout.
     pub fn next_ns(&self, now_ns: u64) -> Option<u64> {
-        let times =
-            self.procedure
-                .as_ref()?
-                .pending
-                .values()
-                .filter_map(|progress| match *progress {
-                    Progress::Due { at_ns } => Some(at_ns),
-                    Progress::Begun { deadline_ns, .. } => Some(deadline_ns),
-                    Progress::Exited(_) => None,
-                });
-        times.filter(|at_ns| *at_ns > now_ns).min()
+        self.procedure
+            .as_ref()?
+            .pending
+            .values()
+            .filter_map(|progress| match *progress {
+                Progress::Due { at_ns } => Some(at_ns),
+                Progress::Begun { deadline_ns, .. } => Some(deadline_ns),
+                Progress::Exited(_) => None,
+            })
+            .filter(|at_ns| *at_ns > now_ns)
+            .min()
     }
 
     /// Advances the action that the nemesis has requested, as far as it can without waiting.

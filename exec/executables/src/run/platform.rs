@@ -12,8 +12,10 @@ pub static HOST: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
     let kernel = format!("Linux {}", read("/proc/sys/kernel/osrelease").trim());
     let cpus = read("/proc/cpuinfo");
     let field = |name: &str| {
-        let mut fields = cpus.lines().filter_map(|line| line.split_once(':'));
-        let found = fields.find(|(key, _)| key.trim() == name);
+        let found = cpus
+            .lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(key, _)| key.trim() == name);
         found.map_or("unknown", |(_, value)| value.trim())
     };
     let cpu = format!(

@@ -78,6 +78,9 @@ pub fn properties(spec: &SystemSpec) -> Vec<String> {
 
 /// Returns the names whose flag is set.
 pub fn selected(names: impl IntoIterator<Item = (&'static str, bool)>) -> Vec<String> {
-    let selected = names.into_iter().filter(|(_, is_selected)| *is_selected);
-    selected.map(|(name, _)| name.into()).collect()
+    names
+        .into_iter()
+        .filter(|(_, is_selected)| *is_selected)
+        .map(|(name, _)| name.into())
+        .collect()
 }

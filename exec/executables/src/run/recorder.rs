@@ -121,8 +121,10 @@ impl Recorder {
         let call = started_ns.and_then(|started_ns| {
             let disk = machine.disk();
             let log = disk.log.borrow();
-            let mut calls = log.calls.iter();
-            let call = calls.rfind(|it| it.awaits_kill && it.began_ns >= started_ns);
+            let call = log
+                .calls
+                .iter()
+                .rfind(|it| it.awaits_kill && it.began_ns >= started_ns);
             call.map(LoggedCall::to_string)
         });
         self.save_at(machine, occasion, call);

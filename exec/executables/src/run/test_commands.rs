@@ -94,8 +94,10 @@ impl TestCommands {
 
     /// Counts the running commands of some kinds.
     pub fn count(&self, selects: impl Fn(Kind) -> bool) -> usize {
-        let running = self.running.values();
-        running.filter(|it| selects(it.command.kind)).count()
+        self.running
+            .values()
+            .filter(|it| selects(it.command.kind))
+            .count()
     }
 
     fn may_start(&self, kind: Kind) -> bool {

@@ -128,9 +128,11 @@ fn count_levels(root: Option<&Path>, text: &str) -> Result<usize, String> {
     }
     let table: toml::Table = toml::from_str(text).map_err(|error| describe(text, &error))?;
     let without_comments = table.to_string();
-    let uses = without_comments.split("{dir}").skip(1);
-    let levels = uses.map(count_ascents);
-    Ok(levels.fold(root.iter().count(), usize::max))
+    Ok(without_comments
+        .split("{dir}")
+        .skip(1)
+        .map(count_ascents)
+        .fold(root.iter().count(), usize::max))
 }
 
 /// Returns how far above its start the path at the beginning of `text` leads.

@@ -398,8 +398,12 @@ impl Image {
         install_system_text(fs, SDK_LIBRARY, libvoidstar())?;
         let name = &self.names.hostname;
         // The JVM takes the home directory from `/etc/passwd`.
-        let home = self.node.env.get("HOME").filter(|_| self.is_test);
-        let home = home.map_or("/tmp", String::as_str);
+        let home = self
+            .node
+            .env
+            .get("HOME")
+            .filter(|_| self.is_test)
+            .map_or("/tmp", String::as_str);
         let kilobytes = MEMORY_BYTES / 1024;
         let last_cpu = CPUS - 1;
         let free = kilobytes / 4 * 3;
@@ -563,16 +567,15 @@ fn install_system_text(fs: Installer<'_>, path: &str, text: &[u8]) -> Result<()>
 fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let settings = Vec::from_iter(system.settings.values().flatten().map(setting_text));
     let command = node.main_command();
-    let texts = command
+    let words = command
         .texts()
         .iter()
         .chain(&node.setup)
         .chain(system.actions.iter().flat_map(|action| action.scripts()))
         .chain(&settings)
         .chain(node.env.values())
-        .chain(node.files.values());
-    let words =
-        texts.flat_map(|text| text.split(|c: char| c.is_whitespace() || "=:;'\"".contains(c)));
+        .chain(node.files.values())
+        .flat_map(|text| text.split(|c: char| c.is_whitespace() || "=:;'\"".contains(c)));
     // A path that an archive does not describe is kept, so that mounting it reports that.
     let may_be = |path: &Path, is_wanted: fn(Metadata) -> bool| {
         let is_temporary = TEMPORARY.iter().any(|it| path.starts_with(it));
@@ -585,11 +588,10 @@ fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let files = words
         .map(Path::new)
         .filter(|path| may_be(path, |it| matches!(it, Metadata::File { .. })));
-    let search_paths = node
+    let directories = node
         .env
         .iter()
-        .filter(|(name, _)| system.is_test || name.ends_with("PATH"));
-    let directories = search_paths
+        .filter(|(name, _)| system.is_test || name.ends_with("PATH"))
         .flat_map(|(_, value)| value.split(':'))
         .map(Path::new);
     let needed = files

@@ -43,8 +43,9 @@ impl Kind {
     ];
 
     fn of(name: &str) -> Option<Kind> {
-        let mut prefixes = Kind::PREFIXES.into_iter();
-        prefixes.find_map(|(prefix, kind)| name.starts_with(prefix).then_some(kind))
+        Kind::PREFIXES
+            .into_iter()
+            .find_map(|(prefix, kind)| name.starts_with(prefix).then_some(kind))
     }
 
     pub fn is_driver(self) -> bool {
@@ -78,8 +79,9 @@ pub struct Templates {
 /// Returns the entries of a directory except helpers, and follows their symbolic links.
 fn list(fs: Installer<'_>, path: &str) -> Vec<(String, Option<Rc<Inode>>)> {
     let find = |path: &str| Some(fs.find(path.as_ref())?.inode);
-    let names = fs.list(path.as_ref()).into_iter().flatten();
-    names
+    fs.list(path.as_ref())
+        .into_iter()
+        .flatten()
         .map(|name| String::from_utf8_lossy(&name).into_owned())
         .filter(|name| !name.starts_with('.') && !name.starts_with(HELPER))
         .map(|name| (name.clone(), find(&format!("{path}/{name}"))))
@@ -134,8 +136,11 @@ impl Templates {
     /// If there is no template, or one has nothing to run during the faults.
     pub fn select(&self, rng: &mut RandomStream) -> Result<Selection, String> {
         let is_workload = |it: &TestCommand| it.kind.is_driver() || it.kind == Kind::Anytime;
-        let mut templates = self.commands.iter();
-        if let Some((name, _)) = templates.find(|(_, commands)| !commands.iter().any(is_workload)) {
+        if let Some((name, _)) = self
+            .commands
+            .iter()
+            .find(|(_, commands)| !commands.iter().any(is_workload))
+        {
             return Err(format!(
                 "the test template `{name}` needs a driver or an `anytime_` command"
             ));

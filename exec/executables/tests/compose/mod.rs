@@ -90,8 +90,11 @@ impl Project {
     /// Returns the lines that the processes of the last run have printed.
     fn output(&self) -> Vec<String> {
         let trace = fs::read_to_string(self.0.0.join("run/trace.log")).unwrap();
-        let lines = trace.lines().filter_map(|line| line.split_once("| "));
-        lines.map(|(_, text)| text.into()).collect()
+        trace
+            .lines()
+            .filter_map(|line| line.split_once("| "))
+            .map(|(_, text)| text.into())
+            .collect()
     }
 
     /// Cuts the power of the first server with several seeds. Returns the last line of each run.

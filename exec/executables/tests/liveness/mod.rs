@@ -381,8 +381,11 @@ fn slow_operation_explains_a_refusal_only_if_it_stays_indeterminate() {
                 echo '{{"type":"fail","f":"acquire"}}' '''"#
         );
         if let Some(run) = expect("slow-contender", &text, KILL, &[expected]) {
-            let mut notes = run.outcome.notes.iter();
-            let has_note = notes.any(|it| it.contains("unknown outcome"));
+            let has_note = run
+                .outcome
+                .notes
+                .iter()
+                .any(|it| it.contains("unknown outcome"));
             assert_eq!(has_note, expected == "[valid");
         }
     }

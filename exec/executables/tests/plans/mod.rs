@@ -49,8 +49,9 @@ fn every_enabled_kind_is_in_five_of_a_hundred_valid_plans() {
             file.resolve(&system, None, None).unwrap();
         }
         for kind in FaultKind::iter().filter(|kind| system.supports(*kind)) {
-            let plans = scenarios.iter().map(|it| &it.plan);
-            let count = plans
+            let count = scenarios
+                .iter()
+                .map(|it| &it.plan)
                 .filter(|plan| plan.iter().any(|it| it.fault.kind() == kind))
                 .count();
             match kind {
@@ -167,8 +168,9 @@ fn writes_between_machines_are_split_unless_that_is_skipped() {
         let Some((system, _)) = system("split-plans", &text) else {
             return;
         };
-        let faults = (0..40).flat_map(|seed| system.generate(seed, INTENSITY_NORMAL).plan);
-        let splits = faults.filter(|it| it.fault.kind() == FaultKind::SplitWrites);
+        let splits = (0..40)
+            .flat_map(|seed| system.generate(seed, INTENSITY_NORMAL).plan)
+            .filter(|it| it.fault.kind() == FaultKind::SplitWrites);
         assert!(expected.contains(&splits.count()), "{text}");
     }
 }

@@ -12,8 +12,8 @@ use std::process::Command;
 
 fn output(run: &Run) -> Vec<&str> {
     assert_eq!(run.outcome.verdict, Verdict::Valid);
-    let lines = run.trace.lines();
-    lines
+    run.trace
+        .lines()
         .filter_map(|line| Some(line.split_once("| ")?.1))
         .collect()
 }

@@ -260,8 +260,11 @@ impl Durability {
     }
 
     pub(super) fn is_dirty(&self, offset: u64) -> bool {
-        let mut writes = self.dirty.get(&(offset / PAGE_BYTES)).into_iter().flatten();
-        writes.any(|write| write.range().contains(&offset))
+        self.dirty
+            .get(&(offset / PAGE_BYTES))
+            .into_iter()
+            .flatten()
+            .any(|write| write.range().contains(&offset))
     }
 
     pub(super) fn add_unsynced(&self, total: &mut Unsynced) {
@@ -437,8 +440,11 @@ impl Durability {
             .rfind(|it| is_older(&it.stamp, FLUSH_NS));
         self.commit(committed.map_or(0, |it| it.stamp.sequence));
         let flushed = self.flush.take_if(|stamp| is_older(stamp, FLUSH_NS));
-        let stamps = self.dirty.values().flatten().map(|it| it.stamp);
-        let old = stamps
+        let old = self
+            .dirty
+            .values()
+            .flatten()
+            .map(|it| it.stamp)
             .filter(|stamp| is_older(stamp, WRITE_BACK_NS))
             .chain(flushed);
         if let Some(sequence) = old.map(|stamp| stamp.sequence).max() {
@@ -448,8 +454,11 @@ impl Durability {
 
     /// The first and the last change that may alter the length on the disk, if there is one.
     pub(super) fn length_changes(&self) -> Option<(u64, u64)> {
-        let resizes = self.resizes.iter().map(|it| it.stamp.sequence);
-        let all = resizes.chain(self.lengths.iter().map(|it| it.sequence));
+        let all = self
+            .resizes
+            .iter()
+            .map(|it| it.stamp.sequence)
+            .chain(self.lengths.iter().map(|it| it.sequence));
         all.clone().min().zip(all.max())
     }
 

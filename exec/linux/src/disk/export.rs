@@ -28,8 +28,10 @@ pub fn below(root: &Path, path: &Path) -> PathBuf {
 
 /// False if another volume is mounted over the inode at `path`.
 fn is_visible(roots: &[(PathBuf, Rc<Inode>)], path: &Path, inode: &Inode) -> bool {
-    let above = roots.iter().filter(|(root, _)| path.starts_with(root));
-    let nearest = above.max_by_key(|(root, _)| root.as_os_str().len());
+    let nearest = roots
+        .iter()
+        .filter(|(root, _)| path.starts_with(root))
+        .max_by_key(|(root, _)| root.as_os_str().len());
     nearest.is_some_and(|(_, root)| root.volume() == inode.volume())
 }
 
@@ -38,9 +40,11 @@ impl Disk {
     /// is not completely visible there gets its fallback path too.
     fn exported_roots(&self) -> Vec<(PathBuf, Rc<Inode>)> {
         let roots = self.roots.borrow();
-        let files = self.walk().into_iter().filter(|(_, it)| !it.is_directory());
-        let (visible, mut hidden): (Vec<_>, Vec<_>) =
-            files.partition(|(path, inode)| is_visible(&roots, path, inode));
+        let (visible, mut hidden): (Vec<_>, Vec<_>) = self
+            .walk()
+            .into_iter()
+            .filter(|(_, it)| !it.is_directory())
+            .partition(|(path, inode)| is_visible(&roots, path, inode));
         // An empty mount point is not data.
         hidden.retain(|(path, inode)| inode.size() > 0 || roots.iter().all(|(it, _)| it != path));
         let mut exported = Vec::new();

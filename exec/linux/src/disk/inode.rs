@@ -263,8 +263,9 @@ impl Inode {
                     && directory.lower.is_none()
                     && self.links.get() > 0 =>
             {
-                let entries = directory.entries.values();
-                2 + entries
+                2 + directory
+                    .entries
+                    .values()
                     .filter(|entry| entry.is_directory() && entry.id != Inode::UNLISTED)
                     .count() as u32
             }

@@ -48,11 +48,11 @@ impl Disk {
         };
         if self.model == DiskModel::Posix && !sync.is_whole_disk {
             let changes = self.name_changes.borrow();
-            let stalled = changes
+            return changes
                 .iter()
-                .filter(|it| it.stamp.sequence == stall.sequence);
-            let mut edits = stalled.flat_map(|it| &it.edits);
-            return edits.any(|it| it.directory.id == sync.inodes[0].id);
+                .filter(|it| it.stamp.sequence == stall.sequence)
+                .flat_map(|it| &it.edits)
+                .any(|it| it.directory.id == sync.inodes[0].id);
         }
         let later = stall.sequence..sync.sequence;
         let mut files = sync.inodes.iter().filter_map(|it| it.contents());

@@ -159,8 +159,9 @@ fn random_programs_lose_as_much_as_on_ext4() {
     let can_be_sampled = |steps: &Vec<Step>| {
         let is_change =
             |step: &&Step| matches!(step, Write { .. } | Preallocate { .. } | Truncate(_));
-        let mut batches = steps.split(|step| matches!(step, Sync));
-        batches.all(|batch| batch.iter().filter(is_change).count() <= UNSYNCED_CHANGES_MAX)
+        steps
+            .split(|step| matches!(step, Sync))
+            .all(|batch| batch.iter().filter(is_change).count() <= UNSYNCED_CHANGES_MAX)
     };
     for steps in (0..)
         .map(program)

@@ -157,9 +157,9 @@ impl Snapshot {
                 contents.durability.relink(created);
             }
         }
-        let roots = self.data_directories.iter();
         disk.roots.replace(
-            roots
+            self.data_directories
+                .iter()
                 .map(|(path, id)| (path.clone(), inodes[id].clone()))
                 .collect(),
         );

@@ -31,8 +31,9 @@ impl Machine {
     }
 
     pub(super) fn find(&self, path: &str) -> Option<Rc<Inode>> {
-        let mut names = path.split('/').filter(|it| !matches!(*it, "" | "."));
-        names.try_fold(self.root.clone(), |it, name| it.entry(name.as_bytes()))
+        path.split('/')
+            .filter(|it| !matches!(*it, "" | "."))
+            .try_fold(self.root.clone(), |it, name| it.entry(name.as_bytes()))
     }
 
     fn at(&self, path: &str, act: impl FnOnce(Place)) {

@@ -123,8 +123,10 @@ impl Task {
         } = self.disk_call.take();
         let mut log = self.kernel.fs.media.disk.log.borrow_mut();
         let index = index.or_else(|| {
-            let kinds = signature(call).iter().enumerate();
-            let shown = kinds.map(|(at, kind)| self.argument_text(*kind, &args[at..], inode));
+            let shown = signature(call)
+                .iter()
+                .enumerate()
+                .map(|(at, kind)| self.argument_text(*kind, &args[at..], inode));
             let shown = Vec::from_iter(shown.map(|text| text.unwrap_or("...".into()))).join(", ");
             let shown = request.as_ref().unwrap_or(&shown);
             let thread = self.thread.id.get();

@@ -113,8 +113,12 @@ impl Machine {
 
     /// True while no sync completes.
     pub fn holds_syncs(&self) -> bool {
-        let mut policies = self.hooks().fault_policies.iter();
-        self.disk_faults().is_stuck || policies.any(|it| it.holds_syncs(self))
+        self.disk_faults().is_stuck
+            || self
+                .hooks()
+                .fault_policies
+                .iter()
+                .any(|it| it.holds_syncs(self))
     }
 
     /// True while this sync cannot complete.

@@ -13,8 +13,9 @@ impl Task {
         let caller = self.tracee.borrow().location().file;
         let mut functions = caller.iter().flat_map(|(_, symbols)| symbols.functions());
         if functions.any(|it| it.symbol.starts_with("__lsan_")) {
-            let mut entries = environment.split(|byte| *byte == 0);
-            let own = entries.find(|entry| entry.starts_with(LEAK_OPTIONS));
+            let own = environment
+                .split(|byte| *byte == 0)
+                .find(|entry| entry.starts_with(LEAK_OPTIONS));
             environment = [
                 own.unwrap_or(LEAK_OPTIONS),
                 b":detect_leaks=0\0",

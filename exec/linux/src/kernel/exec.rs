@@ -170,8 +170,7 @@ impl Kernel {
         };
         let event = move |lines| Event::Output { job, lines };
         let output = || OpenFile::new(Object::Output(Output::new(event)), libc::O_WRONLY);
-        let descriptors = (0..).zip([input, output(), output()]);
-        let descriptors = descriptors.map(|(fd, file)| {
+        let descriptors = (0..).zip([input, output(), output()]).map(|(fd, file)| {
             (
                 fd,
                 Descriptor {

@@ -180,8 +180,10 @@ impl Task {
             task: self,
             path,
         };
-        let policies = machine.hooks().fault_policies.iter();
-        let decision = policies
+        let decision = machine
+            .hooks()
+            .fault_policies
+            .iter()
             .map(|policy| policy.decide(&operation))
             .find(|decision| *decision != Decision::Proceed);
         if let Some(Decision::Fail(error)) = decision {

@@ -59,9 +59,11 @@ impl Kernel {
         assert!(bits != 0, "an empty bit set is rejected");
         let mut all = self.futexes.borrow_mut();
         all.retain(|waiter| waiter.strong_count() > 0);
-        let waiters = all.iter().filter_map(|waiter| waiter.upgrade());
-        let matching = waiters.filter(|it| it.key.get() == Some(key) && it.bits & bits != 0);
-        matching.take(count as usize).collect()
+        all.iter()
+            .filter_map(|waiter| waiter.upgrade())
+            .filter(|it| it.key.get() == Some(key) && it.bits & bits != 0)
+            .take(count as usize)
+            .collect()
     }
 
     fn wake_futex(&self, key: Key, bits: u32, count: u32) -> u64 {

@@ -106,8 +106,12 @@ impl Kernel {
     fn would_deadlock(&self, request: &Lock) -> bool {
         let requests = self.lock_requests.borrow();
         let next = |holder: &Lock| {
-            let mut waiting = requests.iter().filter_map(Weak::upgrade);
-            self.conflicting_lock(&*waiting.find(|wanted| wanted.has_owner_of(holder))?)
+            self.conflicting_lock(
+                &*requests
+                    .iter()
+                    .filter_map(Weak::upgrade)
+                    .find(|wanted| wanted.has_owner_of(holder))?,
+            )
         };
         let holders = std::iter::successors(self.conflicting_lock(request), next);
         holders

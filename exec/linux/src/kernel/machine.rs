@@ -395,12 +395,12 @@ impl Machine {
 
     /// The kernels of the other machines that are up.
     pub(super) fn other_kernels(&self) -> Vec<Rc<Kernel>> {
-        let others = self
-            .shared
+        self.shared
             .machines()
             .into_iter()
-            .filter(|it| it.ip != self.ip);
-        others.filter_map(|it| it.kernel()).collect()
+            .filter(|it| it.ip != self.ip)
+            .filter_map(|it| it.kernel())
+            .collect()
     }
 
     /// True if the main job runs as in a container.

@@ -256,8 +256,9 @@ impl Shared {
         let hits = |it: &SplitFault| {
             packet.sent_ns < it.until_ns && packet.split_key().chance(it.permille)
         };
-        let mut ends = [&sender, &receiver].into_iter();
-        let target = ends.find(|it| it.split_faults().iter().any(hits))?;
+        let target = [&sender, &receiver]
+            .into_iter()
+            .find(|it| it.split_faults().iter().any(hits))?;
         let len = packet.choose_split(1)?;
         let total = packet.segment.data.len();
         target.log_as(

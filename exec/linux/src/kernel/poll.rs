@@ -126,13 +126,12 @@ impl Task {
                 let is_ready = interests
                     .iter()
                     .any(|interest| self.report(interest).is_some());
-                let files = interests
+                let edges = interests
                     .iter()
-                    .filter_map(|interest| interest.file.upgrade());
-                let edges = files
+                    .filter_map(|interest| interest.file.upgrade())
                     .map(|file| self.readiness(&file))
-                    .map(|it| it.arrivals.wrapping_add(it.drains));
-                let edges = edges.fold(epoll.changes.get() << 32, u64::wrapping_add);
+                    .map(|it| it.arrivals.wrapping_add(it.drains))
+                    .fold(epoll.changes.get() << 32, u64::wrapping_add);
                 Readiness::new(&[(EPOLLIN, is_ready)], edges, 0)
             }
         }

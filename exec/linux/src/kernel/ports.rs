@@ -57,10 +57,9 @@ impl Kernel {
     pub(super) fn bound_to(&self, endpoint: &Endpoint) -> Vec<Rc<Socket>> {
         let mut bindings = self.bindings.borrow_mut();
         bindings.retain(|(_, socket)| socket.strong_count() > 0);
-        let matching = bindings
+        bindings
             .iter()
-            .filter(|(bound, _)| overlaps(bound, endpoint));
-        matching
+            .filter(|(bound, _)| overlaps(bound, endpoint))
             .filter_map(|(_, socket)| socket.upgrade())
             .collect()
     }

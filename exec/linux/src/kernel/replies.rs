@@ -151,8 +151,7 @@ fn find_command(head: &[u8]) -> Option<String> {
         return None;
     }
     // A run of letters and digits is more likely an id than a command.
-    let words = head.split(|byte| !byte.is_ascii_alphanumeric());
-    words
+    head.split(|byte| !byte.is_ascii_alphanumeric())
         .filter(|word| word.len() >= COMMAND_LETTERS_MIN)
         .find(|word| word.iter().all(u8::is_ascii_alphabetic))
         .map(|word| word.escape_ascii().to_string())

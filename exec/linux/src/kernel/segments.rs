@@ -62,10 +62,10 @@ impl Kernel {
     pub(super) fn count_attachments(&self, process: i32) {
         self.segments().by_id.retain(|_, segment| {
             let processes = self.processes.borrow();
-            let counts = processes
+            let count = processes
                 .values()
-                .map(|it| it.mappings_of(&segment.file.inode));
-            let count = counts.sum();
+                .map(|it| it.mappings_of(&segment.file.inode))
+                .sum();
             let before = std::mem::replace(&mut segment.attachments, count);
             if count != before {
                 let time_s = if count > before {

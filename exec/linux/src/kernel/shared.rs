@@ -179,7 +179,12 @@ impl Shared {
         }
         written.unchecked_bytes = 0;
         written.files.retain(|_, file| file.strong_count() > 0);
-        let files = written.files.values().filter_map(Weak::upgrade);
-        files.map(|file| file.stored_bytes()).sum::<u64>() <= self.tracer.limits.memory_bytes
+        written
+            .files
+            .values()
+            .filter_map(Weak::upgrade)
+            .map(|file| file.stored_bytes())
+            .sum::<u64>()
+            <= self.tracer.limits.memory_bytes
     }
 }

@@ -287,10 +287,11 @@ impl Task {
         );
         let own = !self.thread.mask.get();
         let threads = self.process.threads.borrow();
-        let older = threads
+        let shared = threads
             .iter()
-            .take_while(|other| !Rc::ptr_eq(other, &self.thread));
-        let shared = older.fold(own, |set, other| set & other.mask.get()) | bit(SIGKILL);
+            .take_while(|other| !Rc::ptr_eq(other, &self.thread))
+            .fold(own, |set, other| set & other.mask.get())
+            | bit(SIGKILL);
         for (pending, set) in [(&self.thread.pending, own), (&self.process.pending, shared)] {
             // A blocked signal stays, because its action may still change (`sig_ignored`).
             let is_kept = |info: &SignalInfo| {
@@ -645,10 +646,9 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         let first = self.take_signal(set)?;
-        let all = [first]
+        let records = [first]
             .into_iter()
-            .chain(std::iter::from_fn(|| self.take_signal(set).ok()));
-        let records = all
+            .chain(std::iter::from_fn(|| self.take_signal(set).ok()))
             .take((into.len() / SIGNALFD_INFO_BYTES) as usize)
             .map(SignalfdSiginfo::from);
         self.scatter(into, 0, bytemuck::cast_slice(&Vec::from_iter(records)))

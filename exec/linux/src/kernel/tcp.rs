@@ -143,8 +143,8 @@ impl Task {
         // After a partial write, the error is left for the next call.
         let tcp = socket
             .tcp()
-            .filter(|it| done == 0 || !it.endpoint().has_error());
-        let tcp = tcp.ok_or(Errno::EPIPE)?;
+            .filter(|it| done == 0 || !it.endpoint().has_error())
+            .ok_or(Errno::EPIPE)?;
         match tcp.query(Endpoint::begin_write)? {
             _ if from.len() == 0 => Ok(0),
             0 => fail(Errno::EAGAIN),

@@ -123,8 +123,10 @@ pub(super) struct ProcessTimers {
 impl ProcessTimers {
     /// True if a timer is armed on a CPU-time clock.
     pub(super) fn awaits_cpu_time(&self) -> bool {
-        let mut all = self.interval.values().chain(self.created.values());
-        all.any(|it| matches!(it.next.get(), Deadline::CpuTime(_)))
+        self.interval
+            .values()
+            .chain(self.created.values())
+            .any(|it| matches!(it.next.get(), Deadline::CpuTime(_)))
     }
 }
 

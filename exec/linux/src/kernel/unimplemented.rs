@@ -118,8 +118,12 @@ pub(super) fn system_file(
     own_id: i32,
     is_alive: impl Fn(i32) -> bool,
 ) -> Option<String> {
-    let names = str::from_utf8(path).ok()?.strip_prefix('/')?.split('/');
-    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    let mut names: Vec<&str> = str::from_utf8(path)
+        .ok()?
+        .strip_prefix('/')?
+        .split('/')
+        .filter(|name| !name.is_empty())
+        .collect();
     let ids: &[usize] = match names[..] {
         ["proc", _, "fd" | "cwd" | "root" | "exe", ..] | ["proc", _, "task", _, "fd", ..] => {
             return None;

@@ -21,9 +21,10 @@ impl Kernel {
         let processes = self.processes.borrow();
         let turns = processes.values().filter_map(|process| {
             let threads = process.threads.borrow();
-            let others = threads.iter().filter(|it| Some(it.id.get()) != except);
-            let tasks = others.filter_map(|it| it.served_by.borrow().upgrade());
-            tasks
+            threads
+                .iter()
+                .filter(|it| Some(it.id.get()) != except)
+                .filter_map(|it| it.served_by.borrow().upgrade())
                 .filter_map(|it| it.blocked_until.get().monotonic_ns(self))
                 .min()
         });

@@ -32,8 +32,11 @@ impl Latin1 {
     }
 
     fn components(&self) -> Vec<Latin1> {
-        let names = self.0.split('/').filter(|it| !matches!(*it, "" | "."));
-        names.map(|it| Latin1(it.into())).collect()
+        self.0
+            .split('/')
+            .filter(|it| !matches!(*it, "" | "."))
+            .map(|it| Latin1(it.into()))
+            .collect()
     }
 }
 

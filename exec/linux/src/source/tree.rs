@@ -71,8 +71,9 @@ impl Index {
 
     /// Returns the path and the hash of each file whose contents are known.
     pub fn contents(&self) -> impl Iterator<Item = (&Path, &str)> {
-        let hashes = self.hashes.iter();
-        hashes.filter_map(|(path, hash)| Some((path.as_path(), hash.as_deref()?)))
+        self.hashes
+            .iter()
+            .filter_map(|(path, hash)| Some((path.as_path(), hash.as_deref()?)))
     }
 }
 

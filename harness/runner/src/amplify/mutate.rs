@@ -415,10 +415,11 @@ pub fn is_retargetable(fault: &Fault) -> bool {
 fn replacement_gap_ms<T>(scenario: &Scenario<T>) -> u64 {
     let is_replacement = |it: &&PlannedFault| matches!(it.fault, Fault::ReplaceDisk { .. });
     let replacements = Vec::from_iter(scenario.plan.iter().filter(is_replacement));
-    let gaps = replacements
+    replacements
         .windows(2)
-        .map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms + pair[0].for_ms));
-    gaps.min().unwrap_or(u64::MAX)
+        .map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms + pair[0].for_ms))
+        .min()
+        .unwrap_or(u64::MAX)
 }
 
 /// A pause in which the system can elect a leader and make progress.

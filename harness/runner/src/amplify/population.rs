@@ -123,11 +123,11 @@ impl<'a, S: System> Population<'a, S> {
 
     /// Returns the best candidate that has failed, with its rate in the search.
     pub fn best(&self) -> Option<(Candidate<S::Settings>, Rate)> {
-        let mut ranked = self
+        let best = self
             .ranking(-1.5)
             .into_iter()
-            .map(|index| &self.members[index]);
-        let best = ranked.find(|it| it.candidate.is_valid(self.system, VALIDATED_SEEDS))?;
+            .map(|index| &self.members[index])
+            .find(|it| it.candidate.is_valid(self.system, VALIDATED_SEEDS))?;
         Some((best.candidate.clone(), best.rate))
     }
 

@@ -287,8 +287,10 @@ fn candidate_that_pins_everything_reads_back_equal() {
 fn trigger_is_moved_to_the_occurrence_at_which_other_seeds_fail() {
     let system = Synthetic::new(|scenario| {
         let critical_nth = if scenario.seed == SEED { 3 } else { 2 };
-        let mut triggers = scenario.plan.iter().flat_map(|it| &it.trigger);
-        triggers
+        scenario
+            .plan
+            .iter()
+            .flat_map(|it| &it.trigger)
             .any(|it| it.nth == critical_nth)
             .then_some("lost vote")
     });

@@ -158,9 +158,11 @@ fn conclusion(amplified: &Amplified) -> &'static str {
 /// Describes the shortest sweep that catches the bug, if a measured seed has failed.
 fn recommendation(system: &impl System, amplified: &Amplified, out: &Path) -> Option<String> {
     let flag = format!(" --scenario {}", quoted(&out.to_string_lossy()));
-    let found = amplified.found.iter().map(|it| (it.rate, &*flag));
-    let sweeps = found.chain([(amplified.plain, "")]);
-    let (seeds, flag) = sweeps
+    let (seeds, flag) = amplified
+        .found
+        .iter()
+        .map(|it| (it.rate, &*flag))
+        .chain([(amplified.plain, "")])
         .filter_map(|(rate, flag)| Some((rate.seeds_to_catch()?, flag)))
         .min()?;
     Some(format!(

@@ -547,8 +547,8 @@ fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<Str
             let subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
             let names = subcommands
                 .map(|it| it.get_name().into())
-                .chain(args.map(name));
-            let names = names.filter(|it| !matches!(it.as_str(), "help" | "--help" | "--version"));
+                .chain(args.map(name))
+                .filter(|it| !matches!(it.as_str(), "help" | "--help" | "--version"));
             Some(format!("expected {}", Vec::from_iter(names).join(", ")))
         }
         ErrorKind::MissingRequiredArgument | ErrorKind::InvalidValue => {

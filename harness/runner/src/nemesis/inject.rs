@@ -593,8 +593,11 @@ impl Nemesis {
                 kept.push(other);
             }
         }
-        let rest = self.all().into_iter().filter(|s| !kept.contains(s));
-        let rest = rest.collect();
+        let rest = self
+            .all()
+            .into_iter()
+            .filter(|s| !kept.contains(s))
+            .collect();
         (kept, rest)
     }
 
@@ -615,8 +618,10 @@ impl Nemesis {
                     Endpoint::Server(id) => side.contains(&id),
                     Endpoint::Client(number) => number % 2 == 0,
                 };
-                let nodes = servers(&all).into_iter().chain(self.client_endpoints());
-                let (near, far) = nodes.partition(|node| inside(*node));
+                let (near, far) = servers(&all)
+                    .into_iter()
+                    .chain(self.client_endpoints())
+                    .partition(|node| inside(*node));
                 let mut pairs = pairs_of(near, far);
                 pairs.retain(|pair| !matches!(pair, (Endpoint::Client(_), Endpoint::Client(_))));
                 block(&pairs, *direction)

@@ -77,10 +77,12 @@ impl Nemesis {
             Condition::NameOutage(_) => true,
             Condition::Partitioned(..) | Condition::ClientPaused(_) | Condition::Armed(..) => false,
         };
-        let mut adjusted = self.adjustments.iter();
         !self.tracked[&server].down
             && !self.conditions.keys().any(affects)
-            && !adjusted.any(|(what, amounts)| what.server() == server && !amounts.is_empty())
+            && !self
+                .adjustments
+                .iter()
+                .any(|(what, amounts)| what.server() == server && !amounts.is_empty())
     }
 
     /// Corrupts some of a server's files, even if that destroys the quorum. Each kind of file still

@@ -219,8 +219,11 @@ impl Nemesis {
     /// Creates a nemesis that only restarts servers, until [`Nemesis::schedule_plan`] is called.
     pub fn idle<S>(scenario: &Scenario<S>, params: &SystemParams, clients: u32) -> Nemesis {
         let servers = scenario.cluster.servers();
-        let mut faults = scenario.plan.iter().map(|planned| &planned.fault);
-        let negative = faults.any(|fault| fault.is_outside_fault_model());
+        let negative = scenario
+            .plan
+            .iter()
+            .map(|planned| &planned.fault)
+            .any(|fault| fault.is_outside_fault_model());
         let mut nemesis = Nemesis {
             seed: scenario.seed,
             servers,
@@ -314,14 +317,18 @@ impl Nemesis {
     }
 
     fn up(&self) -> Vec<u16> {
-        let up = self.tracked.iter().filter(|(_, p)| !p.down);
-        up.map(|(server, _)| *server).collect()
+        self.tracked
+            .iter()
+            .filter(|(_, p)| !p.down)
+            .map(|(server, _)| *server)
+            .collect()
     }
 
     /// True while no host name resolves.
     pub fn has_name_outage(&self) -> bool {
-        let mut conditions = self.conditions.keys();
-        conditions.any(|condition| matches!(condition, Condition::NameOutage(_)))
+        self.conditions
+            .keys()
+            .any(|condition| matches!(condition, Condition::NameOutage(_)))
     }
 
     pub fn cluster_health(&self) -> BTreeMap<u16, Health> {
@@ -706,8 +713,11 @@ impl Nemesis {
     }
 
     fn target_voters(&self) -> Vec<u16> {
-        let voters = self.voters.iter().copied();
-        voters.filter(|server| self.is_target(*server)).collect()
+        self.voters
+            .iter()
+            .copied()
+            .filter(|server| self.is_target(*server))
+            .collect()
     }
 
     fn server_mut(&mut self, server: u16) -> &mut TrackedServer {
@@ -747,11 +757,11 @@ impl Nemesis {
     /// servers are ignored.
     fn leader(&self) -> u16 {
         let voters = self.target_voters();
-        let led = self
+        let latest = self
             .tracked
             .iter()
-            .filter(|(id, p)| !p.down && self.is_target(**id));
-        let latest = led.max_by_key(|(_, p)| p.leading);
+            .filter(|(id, p)| !p.down && self.is_target(**id))
+            .max_by_key(|(_, p)| p.leading);
         match latest {
             Some((server, p)) if p.leading.is_some() => *server,
             Some(_) | None => voters

@@ -124,8 +124,11 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
     /// The hosts of the other servers and of the clients.
     pub fn others(&self, server: u16) -> impl Iterator<Item = HostId> {
         let me = self.host(server);
-        let all = self.servers.iter().chain(&self.clients).copied();
-        all.filter(move |host| *host != me)
+        self.servers
+            .iter()
+            .chain(&self.clients)
+            .copied()
+            .filter(move |host| *host != me)
     }
 
     fn set_latency(&mut self, server: u16, us: u64) {

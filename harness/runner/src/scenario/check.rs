@@ -69,11 +69,14 @@ impl Problems {
 
     /// Checks the servers, times and parameters of a fault that must begin by `at_ms_max`.
     fn check_fault(&mut self, key: &str, planned: &PlannedFault, cluster: Cluster, at_ms_max: u64) {
-        let named = planned.fault.targets().into_iter();
-        let named = named.filter_map(|target| match target {
-            Target::Server(id) => Some(id),
-            Target::Leader | Target::Follower(_) | Target::Event(_) => None,
-        });
+        let named = planned
+            .fault
+            .targets()
+            .into_iter()
+            .filter_map(|target| match target {
+                Target::Server(id) => Some(id),
+                Target::Leader | Target::Follower(_) | Target::Event(_) => None,
+            });
         let fault_key = format!("{key}.fault");
         self.check_server_ids(&fault_key, &Vec::from_iter(named), cluster);
         self.check_ranges(
@@ -231,14 +234,14 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         problems.check_server_ids(&format!("{key}.to"), &link.to, cluster);
     }
     let ids = 1..=cluster.servers();
-    let pairs = ids
+    let clash = ids
         .clone()
-        .flat_map(|a| (a + 1..=cluster.servers()).map(move |b| (a, b)));
-    let clash = pairs.filter_map(|(a, b)| {
-        let links = scenario.network.narrowest_links(Some(a), Some(b));
-        let times: BTreeSet<u64> = links.map(|link| link.round_trip_ms).collect();
-        (times.len() > 1).then_some((a, b, times))
-    });
+        .flat_map(|a| (a + 1..=cluster.servers()).map(move |b| (a, b)))
+        .filter_map(|(a, b)| {
+            let links = scenario.network.narrowest_links(Some(a), Some(b));
+            let times: BTreeSet<u64> = links.map(|link| link.round_trip_ms).collect();
+            (times.len() > 1).then_some((a, b, times))
+        });
     if let Some((a, b, times)) = clash.into_iter().next() {
         let what = format!(
             "servers {a} and {b} have conflicting round-trip times {times:?} ms: name fewer \

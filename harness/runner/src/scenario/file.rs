@@ -53,8 +53,9 @@ impl ScenarioFile {
         let malformed = |mut errors: Vec<toml::de::Error>| {
             // Further errors on the same line are usually consequences of the first.
             errors.dedup_by_key(|error| line(error));
-            let texts = errors.iter();
-            let texts = texts.map(|e| format!("line {}: {}", line(e), one_line(e.message())));
+            let texts = errors
+                .iter()
+                .map(|e| format!("line {}: {}", line(e), one_line(e.message())));
             ScenarioError(texts.collect())
         };
         let (spanned, errors) = DeTable::parse_recoverable(text);
@@ -259,8 +260,11 @@ impl ScenarioFile {
     fn error(&self, problems: &[Problem]) -> ScenarioError {
         let line_of = |key: &str| {
             let ends = key.match_indices(['.', '[']).map(|(at, _)| at);
-            let tables = ends.map(|end| &key[..end]).chain([key]).rev();
-            tables.filter_map(|key| self.lines.get(key)).next()
+            ends.map(|end| &key[..end])
+                .chain([key])
+                .rev()
+                .filter_map(|key| self.lines.get(key))
+                .next()
         };
         let mut sorted: Vec<_> = problems.iter().map(|p| (line_of(&p.key), p)).collect();
         sorted.sort_by_key(|(line, _)| *line);
@@ -515,8 +519,12 @@ fn one_line(text: &str) -> String {
 }
 
 fn line_of(text: &str, at: usize) -> usize {
-    let before = text.as_bytes().iter().take(at);
-    before.filter(|byte| **byte == b'\n').count() + 1
+    text.as_bytes()
+        .iter()
+        .take(at)
+        .filter(|byte| **byte == b'\n')
+        .count()
+        + 1
 }
 
 fn find_lines(text: &str, path: &str, table: &DeTable<'_>, lines: &mut BTreeMap<String, usize>) {

@@ -107,8 +107,10 @@ impl Network {
             to => link.servers.len() * to,
         };
         let narrowest = self.links.iter().filter(joins).map(pairs).min();
-        let links = self.links.iter().filter(joins);
-        links.filter(move |link| Some(pairs(link)) == narrowest)
+        self.links
+            .iter()
+            .filter(joins)
+            .filter(move |link| Some(pairs(link)) == narrowest)
     }
 }
 

@@ -295,8 +295,10 @@ impl Store {
     }
 
     pub fn used(&self) -> u64 {
-        let used = self.names.values();
-        used.map(|inode| self.inodes[inode].live.len() as u64).sum()
+        self.names
+            .values()
+            .map(|inode| self.inodes[inode].live.len() as u64)
+            .sum()
     }
 
     /// The durable bytes under a durable name.

@@ -106,8 +106,9 @@ impl Expected {
 /// The manifest of the last clean stop. Either copy's is true, because a start removes both before the
 /// store changes a file.
 fn read_manifest(dir: &Path) -> io::Result<Option<String>> {
-    let copies = Expected::read(dir)?.into_iter();
-    let mut complete = copies.filter(|it| it.stage != Stage::Importing);
+    let mut complete = Expected::read(dir)?
+        .into_iter()
+        .filter(|it| it.stage != Stage::Importing);
     Ok(complete.find_map(|it| it.manifest))
 }
 
@@ -423,8 +424,9 @@ fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
 /// Appends the remedies to an error message. Each remedy is safe even if every server has the same
 /// problem.
 pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<String> {
-    let mut copies = Expected::read(dir)?.into_iter();
-    let moved = copies.find(|it| it.log != log && it.log.is_dir());
+    let moved = Expected::read(dir)?
+        .into_iter()
+        .find(|it| it.log != log && it.log.is_dir());
     let moved = moved.map_or_else(String::new, |it| {
         format!(
             " This server's log was last in {}: set dataLogDir accordingly if it is still there.",

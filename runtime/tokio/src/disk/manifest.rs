@@ -78,8 +78,10 @@ pub(super) fn find_difference(
     let is_listed = |line: &&str| is_epoch(line);
     let has_epochs = same.iter().any(|(_, line)| is_epoch(line))
         || manifest.lines().filter(is_listed).count() < 2;
-    let mut changed = changed.into_iter();
-    let Some((path, line)) = changed.find(|(_, line)| !(has_epochs && is_epoch(line))) else {
+    let Some((path, line)) = changed
+        .into_iter()
+        .find(|(_, line)| !(has_epochs && is_epoch(line)))
+    else {
         let last = log.join(last);
         return Ok((!last.exists()).then(|| format!("{} is missing.", last.display())));
     };

@@ -66,8 +66,11 @@ fn decrypt(protected: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>> 
     let (salt, rest): (&Hash, _) = data.split_first_chunk().ok_or(Error::Malformed)?;
     let (ciphertext, hash): (_, &Hash) = rest.split_last_chunk().ok_or(Error::Malformed)?;
     let stream = std::iter::successors(Some(*salt), |last| Some(sha1(&[password, last])));
-    let pairs = ciphertext.iter().zip(stream.skip(1).flatten());
-    let key: Vec<u8> = pairs.map(|(byte, mask)| byte ^ mask).collect();
+    let key: Vec<u8> = ciphertext
+        .iter()
+        .zip(stream.skip(1).flatten())
+        .map(|(byte, mask)| byte ^ mask)
+        .collect();
     if sha1(&[password, &key]) != *hash {
         return Err(Error::KeyPassword);
     }
@@ -88,8 +91,10 @@ impl<'a> Reader<'a> {
 
     /// Reads a big-endian number of `bytes` bytes.
     fn number(&mut self, bytes: usize) -> Result<usize> {
-        let digits = self.take(bytes)?.iter();
-        Ok(digits.fold(0, |number, byte| number << 8 | usize::from(*byte)))
+        Ok(self
+            .take(bytes)?
+            .iter()
+            .fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
     /// Reads a field that begins with its length in `length_bytes` bytes.

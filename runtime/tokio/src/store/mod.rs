@@ -202,9 +202,12 @@ impl Contents {
         // neither keys nor marked certificates, all of its certificates are therefore trusted.
         let is_unmarked = |entry: &Entry| entry.role == Role::Issuer;
         let trusts_all = self.keys.is_empty() && self.certificates.iter().all(is_unmarked);
-        let entries = self.certificates.into_iter();
-        let trusted = entries.filter(|entry| trusts_all || !is_unmarked(entry));
-        let trusted: Vec<_> = trusted.map(|entry| entry.certificate).collect();
+        let trusted: Vec<_> = self
+            .certificates
+            .into_iter()
+            .filter(|entry| trusts_all || !is_unmarked(entry))
+            .map(|entry| entry.certificate)
+            .collect();
         if trusted.is_empty() {
             return Err(Error::Empty);
         }

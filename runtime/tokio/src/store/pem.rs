@@ -40,8 +40,11 @@ pub(super) fn read(text: &str, password: &str) -> Result<Contents> {
 
 /// Decodes the body of a section without its headers.
 fn decode(body: &str) -> Result<Vec<u8>> {
-    let lines = body.lines().filter(|line| !line.contains(':'));
-    let text: String = lines.flat_map(str::split_whitespace).collect();
+    let text: String = body
+        .lines()
+        .filter(|line| !line.contains(':'))
+        .flat_map(str::split_whitespace)
+        .collect();
     Base64::decode_vec(&text).map_err(|_| Error::Malformed)
 }
 
@@ -50,8 +53,11 @@ fn key(label: &str, body: &str, password: &str) -> Result<PrivateKeyDer<'static>
     if label == "ENCRYPTED PRIVATE KEY" {
         return Encrypted::from_der(&bytes)?.key(&password.into());
     }
-    let mut lines = body.lines().map(str::trim);
-    match lines.find_map(|line| line.strip_prefix("DEK-Info:")) {
+    match body
+        .lines()
+        .map(str::trim)
+        .find_map(|line| line.strip_prefix("DEK-Info:"))
+    {
         Some(header) => decrypted_key(decrypt_traditional(header, &bytes, password)),
         None => PrivateKeyDer::try_from(bytes).map_err(|_| Error::Malformed),
     }

@@ -23,8 +23,11 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(60);
 type Outcome = Result<Value, (StatusCode, String)>;
 
 fn parameter<'a>(request: &'a Request<Incoming>, name: &str) -> Option<&'a str> {
-    let mut pairs = request.uri().query()?.split('&');
-    pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+    request
+        .uri()
+        .query()?
+        .split('&')
+        .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Formats an outcome like the responses of the other commands.

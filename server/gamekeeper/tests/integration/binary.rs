@@ -132,10 +132,13 @@ impl Server<'_> {
     pub fn peak_kib(&self) -> usize {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id()));
         let status = status.expect("reads");
-        let mut words = status
+        status
             .split_whitespace()
-            .skip_while(|word| *word != "VmHWM:");
-        words.nth(1).expect("is listed").parse().expect("a number")
+            .skip_while(|word| *word != "VmHWM:")
+            .nth(1)
+            .expect("is listed")
+            .parse()
+            .expect("a number")
     }
 
     pub fn send(&self, signal: &str) {

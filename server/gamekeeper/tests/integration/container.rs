@@ -179,9 +179,11 @@ async fn the_admin_server_reveals_session_ids_only_at_an_address_that_the_operat
             .expect("is listed");
         let id = (u64::from_str_radix(hex, 16).expect("is a number") as i64).to_string();
         let (_, index) = get(admin, "/commands");
-        let pages = index.split('"').filter(|it| it.starts_with("/commands/"));
-        let pages = pages.map(|path| get(admin, path).1);
-        let revealing = pages.filter(|page| page.contains(&id) || page.contains(hex));
+        let revealing = index
+            .split('"')
+            .filter(|it| it.starts_with("/commands/"))
+            .map(|path| get(admin, path).1)
+            .filter(|page| page.contains(&id) || page.contains(hex));
         assert_eq!(revealing.count(), expected);
     }
 }

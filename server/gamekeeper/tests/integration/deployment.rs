@@ -368,8 +368,9 @@ impl Host {
     /// The content of the dynamic configuration file that `zoo.cfg` names, if it names one.
     pub fn dynamic_file(&self) -> Option<String> {
         let cfg = self.read("conf/zoo.cfg");
-        let mut lines = cfg.lines();
-        let path = lines.find_map(|line| line.strip_prefix("dynamicConfigFile="))?;
+        let path = cfg
+            .lines()
+            .find_map(|line| line.strip_prefix("dynamicConfigFile="))?;
         fs::read_to_string(path).ok()
     }
 

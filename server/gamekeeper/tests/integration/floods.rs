@@ -26,8 +26,8 @@ async fn listings_are_complete_and_escape_paths() {
         }
     }
     let lines = |text: &str, prefix: &str| -> Vec<String> {
-        let lines = text.lines().filter(|line| line.starts_with(prefix));
-        lines
+        text.lines()
+            .filter(|line| line.starts_with(prefix))
             .map(|line| line.trim_start().replace(escaped, forged))
             .collect()
     };
@@ -47,8 +47,15 @@ async fn listings_are_complete_and_escape_paths() {
     assert_eq!(server.ask("wchs"), wchs);
 
     let by_path = command(http, "wchp")["path_to_session_ids"].take();
-    let keys = by_path.as_object().expect("an object").keys();
-    assert_eq!(keys.cloned().collect::<BTreeSet<_>>(), paths);
+    assert_eq!(
+        by_path
+            .as_object()
+            .expect("an object")
+            .keys()
+            .cloned()
+            .collect::<BTreeSet<_>>(),
+        paths
+    );
     let session = by_path[forged][1].to_string();
     let watched = command(http, "wchc")["session_id_to_watched_paths"][&session].take();
     assert_eq!(

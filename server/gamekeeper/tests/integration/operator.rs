@@ -75,9 +75,9 @@ fn user() -> String {
 pub fn series(addr: SocketAddr) -> BTreeMap<String, f64> {
     let (status, text) = get(addr, "/metrics");
     assert_eq!(status, 200, "{text}");
-    let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let pairs = lines.map(|line| line.rsplit_once(' ').expect("name and value"));
-    pairs
+    text.lines()
+        .filter(|line| !line.starts_with('#'))
+        .map(|line| line.rsplit_once(' ').expect("name and value"))
         .map(|(name, value)| (name.to_string(), value.parse().expect("a number")))
         .collect()
 }
@@ -262,11 +262,13 @@ async fn every_dashboard_series_changes_under_load() {
     let manual = include_str!("../../../../docs/operating/monitoring.md");
     let (_, section) = manual.split_once("## Metrics").expect("a section");
     let (section, _) = section.split_once("\n## ").expect("the next section");
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| `"));
-    let names = rows.flat_map(|row| {
-        let (names, _) = row.split_once(" | ").expect("two columns");
-        names.split("`, `")
-    });
+    let names = section
+        .lines()
+        .filter_map(|line| line.strip_prefix("| `"))
+        .flat_map(|row| {
+            let (names, _) = row.split_once(" | ").expect("two columns");
+            names.split("`, `")
+        });
     let names: Vec<&str> = names
         .map(|name| name.trim_end_matches(['`', '*']))
         .collect();
@@ -476,10 +478,10 @@ async fn the_audit_log_has_a_line_for_each_write() {
     let text = fs::read_to_string(file).expect("is written");
     let lines = text.lines().map(|line| {
         let (_, line) = line.split_once(" audit: ").expect("a target");
-        let fields = line
-            .split('\t')
-            .filter(|field| !field.starts_with("session="));
-        fields.collect::<Vec<_>>().join(" ")
+        line.split('\t')
+            .filter(|field| !field.starts_with("session="))
+            .collect::<Vec<_>>()
+            .join(" ")
     });
     let user = user();
     let create =

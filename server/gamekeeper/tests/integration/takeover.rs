@@ -32,8 +32,10 @@ fn data(site: &Site, name: &str) -> PathBuf {
 
 fn names(dir: &Path) -> Vec<String> {
     let files = dir.read_dir().expect("is there");
-    let names = files.map(|file| file.expect("is there").file_name());
-    let mut names: Vec<_> = names.map(|name| name.display().to_string()).collect();
+    let mut names: Vec<_> = files
+        .map(|file| file.expect("is there").file_name())
+        .map(|name| name.display().to_string())
+        .collect();
     names.sort();
     names
 }

@@ -12,8 +12,9 @@ use tempfile::TempDir;
 fn members(lines: [&str; 2]) -> (TempDir, [Site; 2]) {
     let dir = temp_dir();
     let path = dir.path().display();
-    let members = [1, 2].map(|id| format!("server.{id}={}:1\n", free_addr()));
-    let members = members.concat();
+    let members = [1, 2]
+        .map(|id| format!("server.{id}={}:1\n", free_addr()))
+        .concat();
     let mut trusted = String::new();
     let sites = [1, 2].map(|id: u16| {
         let mut certificate = CertificateParams::new([format!("server.{id}")]).expect("is a name");

@@ -250,10 +250,13 @@ impl Debugger for Agent {
             .filter(|mark| state.is_hit(thread, *mark))
             .chain(routes.filter_map(|it| it.next_mark(state.turn)))
             .for_each(|mark| mark.add_to(&mut traps));
-        let guesses = state.request.guesses.iter();
-        traps
-            .hardware_breakpoints
-            .extend(guesses.filter(|it| state.is_hit(thread, Mark::Instruction(**it))));
+        traps.hardware_breakpoints.extend(
+            state
+                .request
+                .guesses
+                .iter()
+                .filter(|it| state.is_hit(thread, Mark::Instruction(**it))),
+        );
         // Step over the instruction of a halt, so that a signal cannot make it count twice.
         traps.is_stepping |= state.counts.is_empty();
         traps

@@ -152,10 +152,10 @@ fn failed_child<'a>(all: &'a [Lifetime], parent: &Lifetime) -> Option<&'a Lifeti
         Fate::Ended(Status::Signal(libc::SIGKILL | libc::SIGTERM | libc::SIGPIPE)) => false,
         _ => child.has_failed() && parent.ended_ns - child.ended_ns < PASSED_ON_NS,
     };
-    let ended = all
-        .iter()
-        .filter(|it| it.is_child_of(parent) && it.ended_ns < parent.ended_ns);
-    ended.max_by_key(|it| it.ended_ns).filter(is_cause)
+    all.iter()
+        .filter(|it| it.is_child_of(parent) && it.ended_ns < parent.ended_ns)
+        .max_by_key(|it| it.ended_ns)
+        .filter(is_cause)
 }
 
 impl Selection {

@@ -274,9 +274,10 @@ impl<'a> Session<'a> {
         let guesses = replay.inspect(move |it| {
             let process = it.tracee();
             let top = process.read(registers.rsp, 8).ok()?.try_into().ok()?;
-            let ends = [registers.rip, u64::from_le_bytes(top)].into_iter();
             Some(Vec::from_iter(
-                ends.flat_map(|end| process.instructions_ending_at(end)),
+                [registers.rip, u64::from_le_bytes(top)]
+                    .into_iter()
+                    .flat_map(|end| process.instructions_ending_at(end)),
             ))
         });
         drop(replay);

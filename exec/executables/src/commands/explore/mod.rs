@@ -71,8 +71,10 @@ impl Explorer<'_> {
 
     /// The number of runs that give each setting each of its values.
     fn covering_runs(&self) -> u64 {
-        let settings = self.system.spec.settings.values();
-        settings
+        self.system
+            .spec
+            .settings
+            .values()
             .map(|values| values.len() as u64)
             .max()
             .unwrap_or(1)

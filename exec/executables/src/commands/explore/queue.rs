@@ -144,18 +144,18 @@ impl Queue {
     pub fn pop(&mut self, rng: &mut RandomStream) -> Option<(usize, Entry)> {
         let trials: u64 = self.kinds.trials.iter().sum();
         let wants_new_site = trials.is_multiple_of(NEW_SITE_ONE_IN);
-        let open = self
+        let (key, lane) = self
             .lanes
             .iter_mut()
-            .filter(|(_, lane)| !lane.entries.is_empty());
-        let (key, lane) = open.min_by_key(|(key, lane)| {
-            // Earlier trials count the more, the more they resemble this one.
-            let similar: u64 = lane.groups.iter().map(|it| self.groups.trials[*it]).sum();
-            let repetition = 2 + self.sites.trials[key.site] + 2 * similar + 8 * lane.trials;
-            let delay = key.rank * repetition * (KIND_TRIALS + self.kinds.trials[key.kind]);
-            let is_passed_over = wants_new_site && self.sites.trials[key.site] > 0;
-            (is_passed_over, delay, lane.entries.len())
-        })?;
+            .filter(|(_, lane)| !lane.entries.is_empty())
+            .min_by_key(|(key, lane)| {
+                // Earlier trials count the more, the more they resemble this one.
+                let similar: u64 = lane.groups.iter().map(|it| self.groups.trials[*it]).sum();
+                let repetition = 2 + self.sites.trials[key.site] + 2 * similar + 8 * lane.trials;
+                let delay = key.rank * repetition * (KIND_TRIALS + self.kinds.trials[key.kind]);
+                let is_passed_over = wants_new_site && self.sites.trials[key.site] > 0;
+                (is_passed_over, delay, lane.entries.len())
+            })?;
         lane.trials += 1;
         self.sites.trials[key.site] += 1;
         self.kinds.trials[key.kind] += 1;

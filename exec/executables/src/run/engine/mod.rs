@@ -180,18 +180,22 @@ impl<'a> Engine<'a> {
             runtimes,
             conductor,
         } = &mut *lock(&self.booted);
-        let boots = runtimes.drain(..).map(|runtime| Boot {
-            index: index_of(runtime.host()),
-            runtime,
-            waker: conductor.clone().expect("the engine has run"),
-        });
-        boots.collect()
+        runtimes
+            .drain(..)
+            .map(|runtime| Boot {
+                index: index_of(runtime.host()),
+                runtime,
+                waker: conductor.clone().expect("the engine has run"),
+            })
+            .collect()
     }
 
     /// Returns the events since the last call, each with the index of its machine.
     pub fn take_events(&mut self) -> impl Iterator<Item = (usize, Event)> + use<> {
-        let events = self.shared.take_events().into_iter();
-        events.map(|(host, event)| (index_of(host), event))
+        self.shared
+            .take_events()
+            .into_iter()
+            .map(|(host, event)| (index_of(host), event))
     }
 
     /// Fails with the reason if the run has exceeded its budget or has been interrupted.

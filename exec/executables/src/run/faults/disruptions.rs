@@ -41,8 +41,8 @@ impl Disruptions {
 
     /// The disruptions that have been in effect at some time after `since_ns`.
     pub fn since(&self, since_ns: u64) -> impl Iterator<Item = Disruption> {
-        let periods = self.0.iter();
-        periods
+        self.0
+            .iter()
             .filter(move |it| it.ended_ns.is_none_or(|ns| ns > since_ns))
             .map(|it| it.disruption)
     }

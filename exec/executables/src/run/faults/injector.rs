@@ -348,12 +348,17 @@ impl FaultInjector for Injector {
     }
 
     fn lose_reply(&mut self) -> Result<(), &'static str> {
-        let reply = self.reply.take().filter(Reply::can_arrive);
-        let reply = reply.ok_or("the connection had already ended")?;
+        let reply = self
+            .reply
+            .take()
+            .filter(Reply::can_arrive)
+            .ok_or("the connection had already ended")?;
         let kind = &reply.kind;
         let [sender, receiver] = [kind.sender, kind.receiver].map(|host| {
-            let mut machines = self.servers.machines.iter().chain(&self.clients);
-            machines
+            self.servers
+                .machines
+                .iter()
+                .chain(&self.clients)
                 .find(|it| it.host == host)
                 .expect("only servers and clients have events")
         });

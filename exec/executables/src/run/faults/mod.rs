@@ -116,8 +116,11 @@ impl Faults {
     /// The outages of a minority of `voters` that the plan has caused so far.
     pub fn outages(&self, voters: &BTreeSet<u16>) -> Vec<Outage> {
         let mut action_ends_ns = self.action_ends_ns.iter().copied();
-        let injected = self.nemesis.injected().iter();
-        let planned = injected.filter_map(|it| Impact::new(it, &self.servers, &mut action_ends_ns));
+        let planned = self
+            .nemesis
+            .injected()
+            .iter()
+            .filter_map(|it| Impact::new(it, &self.servers, &mut action_ends_ns));
         // The clients follow the servers in the order of the machines.
         let pauses_ns = self.disruptions().pauses_ns(self.servers.len());
         let pauses = pauses_ns.map(|it| Impact::of_client_pause(&self.servers, it));

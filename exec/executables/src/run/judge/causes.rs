@@ -54,14 +54,14 @@ impl Circumstances<'_> {
             index == own || self.members[index].is_server() && self.has_peer(own, index)
         };
         // Isolating one machine partitions it from all others, but concerns only its peers.
-        let mut others = self
+        let is_isolated = self
             .members
             .iter()
-            .filter(|it| it.is_server() && it.index != own);
-        let is_isolated = others.all(|it| {
-            recent.contains(&Disruption::Partition(own, it.index))
-                || recent.contains(&Disruption::Partition(it.index, own))
-        });
+            .filter(|it| it.is_server() && it.index != own)
+            .all(|it| {
+                recent.contains(&Disruption::Partition(own, it.index))
+                    || recent.contains(&Disruption::Partition(it.index, own))
+            });
         let matters = |near: usize, far: usize| {
             near == own && is_isolated || is_own_or_peer(near) && self.has_peer(near, far)
         };

@@ -149,8 +149,10 @@ impl<'a> KnownFailures<'a> {
         }
         // A program that has survived an assertion may have logged it, in words that match the pattern.
         let name = self.spec.known_finding(&verdict);
-        let mut reports = self.reports[member.index].values();
-        if reports.any(|it| it.origin == Origin::Assertion && it.name == name) {
+        if self.reports[member.index]
+            .values()
+            .any(|it| it.origin == Origin::Assertion && it.name == name)
+        {
             omit_old_output(&mut verdict, member);
         }
         // The outage of another machine cannot stop a server that has not noticed it.

@@ -58,14 +58,16 @@ impl Defect {
 
     /// True if a line reports this defect. An exception has the form `Class: message`.
     pub fn is_reported_by(self, line: &str) -> bool {
-        let mut entries = DEFECTS.iter().filter(|(defect, _)| *defect == self);
-        entries.any(|(_, words)| match self {
-            Defect::Memory => line.starts_with(words),
-            Defect::Accident => line
-                .split_once(": ")
-                .map_or(line, |(class, _)| class)
-                .contains(words),
-            Defect::Assertion => line.contains(words),
-        })
+        DEFECTS
+            .iter()
+            .filter(|(defect, _)| *defect == self)
+            .any(|(_, words)| match self {
+                Defect::Memory => line.starts_with(words),
+                Defect::Accident => line
+                    .split_once(": ")
+                    .map_or(line, |(class, _)| class)
+                    .contains(words),
+                Defect::Assertion => line.contains(words),
+            })
     }
 }

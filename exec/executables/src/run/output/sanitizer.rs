@@ -71,12 +71,13 @@ impl Report {
             let pattern = r"#\d+ +(?:0x\w+ +)?(?:in |\(.*/)?([^\s()]+)|([\w.-]+:\d+):\d+: runtime|   (\S+)\(\)$";
             Regex::new(pattern).expect("the pattern is well-formed")
         });
-        let frames = self
+        let own = self
             .lines
             .iter()
-            .map(|line| Some(FRAME.captures(line)?.iter().flatten().last()?.as_str()));
-        let stack = frames.skip_while(Option::is_none).map_while(|frame| frame);
-        let own = stack.filter(|frame| !frame.starts_with("__") && !frame.starts_with("runtime."));
+            .map(|line| Some(FRAME.captures(line)?.iter().flatten().last()?.as_str()))
+            .skip_while(Option::is_none)
+            .map_while(|frame| frame)
+            .filter(|frame| !frame.starts_with("__") && !frame.starts_with("runtime."));
         Symptom::Frames {
             what: self.finding.clone(),
             wording: Wording::default(),

@@ -56,8 +56,10 @@ impl Severity {
             }
         };
         let lower = line.to_lowercase();
-        let words = lower.split(|c: char| !c.is_alphanumeric() && c != '_');
-        words.filter_map(severity).max()
+        lower
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .filter_map(severity)
+            .max()
     }
 }
 
@@ -168,8 +170,8 @@ impl Transcript {
             .iter()
             .filter(move |error| error.at_ns >= since_ns)
             .flat_map(|error| [&error.text].into_iter().chain(&error.stack))
-            .filter(|line| self.last_lines.iter().all(|it| it.text != **line));
-        let earlier = earlier.map(|line| format!("earlier output: {line}"));
+            .filter(|line| self.last_lines.iter().all(|it| it.text != **line))
+            .map(|line| format!("earlier output: {line}"));
         let last = self
             .last_lines
             .iter()

@@ -155,12 +155,22 @@ impl Liveness {
         } else {
             ATTEMPTS_MIN
         };
-        let kinds = conductor.judge.history().answers().kinds.values();
-        kinds.filter(|it| !it.has_answer(&self.scope)).any(|kind| {
-            let running = conductor.members().iter().filter(|it| !it.has_ended);
-            let counts = running.filter_map(|it| kind.answer_counts.get(&it.machine.name));
-            counts.sum::<usize>() >= least
-        })
+        conductor
+            .judge
+            .history()
+            .answers()
+            .kinds
+            .values()
+            .filter(|it| !it.has_answer(&self.scope))
+            .any(|kind| {
+                conductor
+                    .members()
+                    .iter()
+                    .filter(|it| !it.has_ended)
+                    .filter_map(|it| kind.answer_counts.get(&it.machine.name))
+                    .sum::<usize>()
+                    >= least
+            })
     }
 
     fn failures(&self, conductor: &Conductor) -> Vec<Verdict> {
@@ -233,20 +243,26 @@ impl Liveness {
     }
 
     fn unanswered<'c>(&self, conductor: &'c Conductor) -> Vec<Unanswered<'c>> {
-        let kinds = conductor.judge.history().answers().kinds.iter();
-        let all = kinds.map(|(name, kind)| {
-            let mut attempts = kind.owed(&self.scope, |it| is_live(conductor, it));
-            attempts.retain(|it| {
-                let caller = member_of(conductor, &it.call).machine.ip;
-                !self.scope.excluded.contains(&caller)
-                    && (it.response != Response::Refusal || self.scope.includes(it.call.responder))
+        let all = conductor
+            .judge
+            .history()
+            .answers()
+            .kinds
+            .iter()
+            .map(|(name, kind)| {
+                let mut attempts = kind.owed(&self.scope, |it| is_live(conductor, it));
+                attempts.retain(|it| {
+                    let caller = member_of(conductor, &it.call).machine.ip;
+                    !self.scope.excluded.contains(&caller)
+                        && (it.response != Response::Refusal
+                            || self.scope.includes(it.call.responder))
+                });
+                Unanswered {
+                    name,
+                    answered_ns: kind.answered_ns(&self.scope),
+                    attempts,
+                }
             });
-            Unanswered {
-                name,
-                answered_ns: kind.answered_ns(&self.scope),
-                attempts,
-            }
-        });
         all.filter(|it| !it.attempts.is_empty() && !is_disabled(conductor))
             .collect()
     }
@@ -270,21 +286,26 @@ impl Liveness {
     /// True if a refusal that was printed by `end_ns` still waits for a concurrent operation.
     fn has_waiting_refusal(&self, conductor: &Conductor, end_ns: u64) -> bool {
         let first_open = self.first_open_line(conductor);
-        let mut attempts = self
-            .unanswered(conductor)
+        self.unanswered(conductor)
             .into_iter()
-            .flat_map(|it| it.attempts);
-        attempts.any(|it| {
-            it.response == Response::Refusal && it.printed_ns <= end_ns && it.line > first_open
-        })
+            .flat_map(|it| it.attempts)
+            .any(|it| {
+                it.response == Response::Refusal && it.printed_ns <= end_ns && it.line > first_open
+            })
     }
 
     fn judge_refusals(&self, conductor: &mut Conductor) {
         let first_open = self.first_open_line(conductor);
         let is_due = |it: &&Attempt| it.response == Response::Refusal && it.line < first_open;
         let batches = Vec::from_iter(self.unanswered(conductor).into_iter().map(|kind| {
-            let due = kind.attempts.into_iter().rev().filter(is_due);
-            Vec::from_iter(due.take(REFUSALS_MAX).cloned())
+            Vec::from_iter(
+                kind.attempts
+                    .into_iter()
+                    .rev()
+                    .filter(is_due)
+                    .take(REFUSALS_MAX)
+                    .cloned(),
+            )
         }));
         for refusals in batches.into_iter().filter(|it| !it.is_empty()) {
             let history = conductor.judge.history_mut();
@@ -304,16 +325,21 @@ impl Liveness {
             return None;
         }
         let is_open = |it: &&Attempt| it.response == Response::Refusal || can_retry(conductor, it);
-        let kinds = self.unanswered(conductor).into_iter();
-        let open = kinds.filter(|kind| kind.attempts.iter().any(is_open));
-        open.map(|kind| kind.attempts[0].call.at_ns.max(self.scope.since_ns) + self.limit.ns)
+        self.unanswered(conductor)
+            .into_iter()
+            .filter(|kind| kind.attempts.iter().any(is_open))
+            .map(|kind| kind.attempts[0].call.at_ns.max(self.scope.since_ns) + self.limit.ns)
             .max()
     }
 
     /// True if the last operation of some kind has failed, so that its client may be backing off.
     fn expects_retry(&self, conductor: &Conductor) -> bool {
-        let kinds = conductor.judge.history().answers().kinds.values();
-        let mut failed = kinds
+        let mut failed = conductor
+            .judge
+            .history()
+            .answers()
+            .kinds
+            .values()
             .filter(|it| !it.has_answer(&self.scope))
             .filter_map(|kind| {
                 let last = kind.attempts.values().next_back()?;
@@ -372,8 +398,9 @@ impl Liveness {
                     .retain(|it| sides.has_asked_majority(&it.call));
             }
             let count = kind.attempts.len();
-            let mut attempts = kind.attempts.iter();
-            let latest = attempts
+            let latest = kind
+                .attempts
+                .iter()
                 .rfind(|it| self.is_recent(conductor, it.printed_ns) && can_retry(conductor, it))?;
             if count < ATTEMPTS_MIN || self.is_recent(conductor, kind.attempts[0].call.at_ns) {
                 return None;
@@ -450,8 +477,9 @@ impl Liveness {
 }
 
 fn member_of<'c>(conductor: &'c Conductor, call: &Invocation) -> &'c Member {
-    let mut members = conductor.members().iter();
-    members
+    conductor
+        .members()
+        .iter()
         .find(|it| it.machine.name == call.host)
         .expect("a machine has printed the operation")
 }
@@ -561,10 +589,10 @@ fn last_attempt<'c>(
                 .filter(|_| conductor.spec.model.is_some() && conductor.judge.history().is_empty()),
         }
     };
-    let attempts = conductor
+    conductor
         .members()
         .iter()
         .filter(|member| selects(member))
-        .filter_map(|member| Some((attempt(member)?, member)));
-    attempts.max_by_key(|(at_ns, _)| *at_ns)
+        .filter_map(|member| Some((attempt(member)?, member)))
+        .max_by_key(|(at_ns, _)| *at_ns)
 }

@@ -95,7 +95,9 @@ pub(super) fn may_be_temporary(server: &Member, setup_ms: u64) -> bool {
 
 fn open_exposed_ports(server: &Member) -> BTreeSet<Port> {
     let kernel = server.machine.kernel();
-    let open = kernel.iter().flat_map(|it| it.open_ports());
-    open.filter(|it| server.spec.start.ports.contains(it))
+    kernel
+        .iter()
+        .flat_map(|it| it.open_ports())
+        .filter(|it| server.spec.start.ports.contains(it))
         .collect()
 }

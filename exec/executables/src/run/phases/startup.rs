@@ -137,10 +137,13 @@ impl Startup {
         if spec.first_start == FirstStart::Declared {
             return setup_ns;
         }
-        let allowed = self.started_ns.iter().map(|(&index, &started_ns)| {
-            started_ns.max(since_ns) + spec.machines[index].start.allowance.total_ms * NS_PER_MS
-        });
-        allowed.fold(since_ns, u64::max) + setup_ns
+        self.started_ns
+            .iter()
+            .map(|(&index, &started_ns)| {
+                started_ns.max(since_ns) + spec.machines[index].start.allowance.total_ms * NS_PER_MS
+            })
+            .fold(since_ns, u64::max)
+            + setup_ns
     }
 
     /// Does all that is due, and passes the stages that are complete.
@@ -174,8 +177,10 @@ impl Startup {
             Some(Stage::AwaitServers | Stage::AwaitSetupComplete) => return,
             None => return conductor.supervisor.end_first_start(),
         };
-        let members = conductor.members().iter();
-        let selected = members.filter(|it| roles.contains(&it.spec.role));
+        let selected = conductor
+            .members()
+            .iter()
+            .filter(|it| roles.contains(&it.spec.role));
         let mut left = Vec::from_iter(selected.map(|it| it.index));
         while let Some(index) = left.pop() {
             if !self.started_ns.contains_key(&index) && self.waiting.insert(index, 0).is_none() {
@@ -256,21 +261,23 @@ impl Startup {
             };
             Some(Requirement { index, condition })
         });
-        let waiting = self.waiting.keys();
-        let all = waiting
+        self.waiting
+            .keys()
             .flat_map(|index| requirements(conductor.spec, *index))
-            .chain(of_stage);
-        all.filter(|it| !it.holds(conductor)).collect()
+            .chain(of_stage)
+            .filter(|it| !it.holds(conductor))
+            .collect()
     }
 
     fn unblocked(&self, conductor: &Conductor) -> Vec<usize> {
         let is_free =
             |index: &usize| requirements(conductor.spec, *index).all(|it| it.holds(conductor));
-        let due = self
-            .waiting
+        self.waiting
             .iter()
-            .filter(|(_, at_ns)| **at_ns <= conductor.now_ns());
-        due.map(|(index, _)| *index).filter(is_free).collect()
+            .filter(|(_, at_ns)| **at_ns <= conductor.now_ns())
+            .map(|(index, _)| *index)
+            .filter(is_free)
+            .collect()
     }
 
     /// Stops the set-up machines whose commands have ended, and queues those that have failed.
@@ -290,8 +297,8 @@ impl Startup {
 
     /// Returns the indices of the machines whose health checks are awaited.
     fn probed(&self, conductor: &Conductor) -> Vec<usize> {
-        let obstacles = self.obstacles(conductor).into_iter();
-        obstacles
+        self.obstacles(conductor)
+            .into_iter()
             .filter(|it| it.condition == Condition::Healthy)
             .map(|it| it.index)
             .collect()
@@ -347,8 +354,10 @@ impl Startup {
                 members,
             ));
         }
-        let obstacles = self.obstacles(conductor).into_iter();
-        let first = obstacles.min_by_key(|it| members[it.index].machine.starts() == 0);
+        let first = self
+            .obstacles(conductor)
+            .into_iter()
+            .min_by_key(|it| members[it.index].machine.starts() == 0);
         let Some(Requirement { index, condition }) = first else {
             return Ok(());
         };
@@ -389,8 +398,11 @@ impl Requirement {
 /// Resolves the dependencies of the machine at `index`.
 fn requirements(spec: &SystemSpec, index: usize) -> impl Iterator<Item = Requirement> {
     let resolve = |Dependency { machine, condition }: &Dependency| {
-        let mut names = spec.machines.iter().map(|it| it.name.as_ref());
-        let index = names.position(|name| name == Some(machine));
+        let index = spec
+            .machines
+            .iter()
+            .map(|it| it.name.as_ref())
+            .position(|name| name == Some(machine));
         Requirement {
             index: index.expect("the name was checked"),
             condition: *condition,

@@ -157,11 +157,10 @@ fn name_functions(stack: &[Location]) -> String {
             .as_ref()
             .is_some_and(|(file, _)| file.starts_with("libc."))
     };
-    let functions = stack
+    let names = stack
         .iter()
         .filter(|it| !is_libc(it))
-        .filter_map(Location::function);
-    let names = functions
+        .filter_map(Location::function)
         .map(|it| it.name())
         .filter(|name| !LIBRARIES.iter().any(|it| name.starts_with(it)));
     Vec::from_iter(names.take(FUNCTIONS_SHOWN)).join(" < ")

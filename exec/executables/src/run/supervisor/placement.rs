@@ -69,19 +69,21 @@ impl Place<'_> {
 /// address.
 fn place_machines(system: &SystemSpec) -> Vec<Place<'_>> {
     let (servers, others) = system.machines.split_at(system.servers().count());
-    let numbered = (1..).zip(servers).chain((1..).zip(others));
-    let places = numbered.map(|(id, spec)| {
-        let (name, ip) = match spec.role {
-            Role::Server => (format!("s{id}"), Ipv4Addr::new(10, 0, 0, id)),
-            _ => (format!("c{id}"), Ipv4Addr::new(10, 0, 1, id)),
-        };
-        Place {
-            id,
-            name,
-            ip: spec.wiring.address.unwrap_or(ip),
-            spec,
-        }
-    });
+    let places = (1..)
+        .zip(servers)
+        .chain((1..).zip(others))
+        .map(|(id, spec)| {
+            let (name, ip) = match spec.role {
+                Role::Server => (format!("s{id}"), Ipv4Addr::new(10, 0, 0, id)),
+                _ => (format!("c{id}"), Ipv4Addr::new(10, 0, 1, id)),
+            };
+            Place {
+                id,
+                name,
+                ip: spec.wiring.address.unwrap_or(ip),
+                spec,
+            }
+        });
     places.collect()
 }
 

@@ -107,10 +107,12 @@ pub(super) fn review(
     let mut review = Review::default();
     review.sort("", &file.others, &[]);
     review.end_part("the project");
-    let with_host_ipc = services
+    let is_ipc_shared = services
         .values()
-        .filter(|it| it.ipc.as_deref() == Some("host"));
-    let is_ipc_shared = with_host_ipc.map(Service::replicas).sum::<usize>() > 1;
+        .filter(|it| it.ipc.as_deref() == Some("host"))
+        .map(Service::replicas)
+        .sum::<usize>()
+        > 1;
     for (name, service) in services {
         review.check_deployment(service);
         review.check_isolation(service, is_ipc_shared);

@@ -206,9 +206,11 @@ fn load_services(
         let image = system.load_image(&image_name).map_err(|why| {
             let mut problem = format!("image `{image_name}`: {why}");
             if spec.build.is_some() {
-                let paths = project.paths().into_iter();
                 let files = String::from_iter(
-                    paths.map(|it| format!(" -f {}", quoted(&it.to_string_lossy()))),
+                    project
+                        .paths()
+                        .into_iter()
+                        .map(|it| format!(" -f {}", quoted(&it.to_string_lossy()))),
                 );
                 problem += &format!("; `docker compose{files} build {name}` builds it");
             }

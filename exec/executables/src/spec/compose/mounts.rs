@@ -293,10 +293,9 @@ impl Use {
 }
 
 fn writers<'a>(uses: &'a [Use], key: &'a Key) -> impl Iterator<Item = Replica> + 'a {
-    let writable = uses
-        .iter()
-        .filter(move |it| it.key == *key && !it.is_read_only);
-    writable.map(|it| it.replica)
+    uses.iter()
+        .filter(move |it| it.key == *key && !it.is_read_only)
+        .map(|it| it.replica)
 }
 
 /// Gives each bind mount the canonical path of its source, and checks that it can be mounted.
@@ -491,9 +490,11 @@ fn choose_origin(uses: &[Use], services: &[Service], source: &Source) -> Origin 
 fn bind_origin(path: &Path, uses: &[Use], services: &[Service], source: &Source) -> Origin {
     // Real owners differ between hosts, so the files go to a user who is meant to write them.
     let container = |it: Replica| services[it.service].nodes[it.node].container.as_ref();
-    let containers = writers(uses, &uses[0].key).filter_map(container);
-    let mut owners = containers.map(|it| it.process.owner);
-    let owner = owners.find(|it| it.user != 0).unwrap_or_default();
+    let owner = writers(uses, &uses[0].key)
+        .filter_map(container)
+        .map(|it| it.process.owner)
+        .find(|it| it.user != 0)
+        .unwrap_or_default();
     let mut private_files = BTreeMap::new();
     for it in uses.iter().filter(|it| it.is_private_file) {
         let user = container(it.replica).map_or(Owner::ROOT, |it| it.process.owner);

@@ -29,8 +29,13 @@ pub(super) fn connect(services: &mut [Service], file: &File, unused: &mut Unused
     for index in 0..services.len() {
         let aliases = aliases(&services[index], services);
         let service = &mut services[index];
-        let entries = service.spec.extra_hosts.iter();
-        let extra_hosts = Vec::from_iter(entries.filter_map(|it| parse_extra_host(it)));
+        let extra_hosts = Vec::from_iter(
+            service
+                .spec
+                .extra_hosts
+                .iter()
+                .filter_map(|it| parse_extra_host(it)),
+        );
         let mut pool = free_addresses(service, file)?;
         for (number, node) in (1..).zip(&mut service.nodes) {
             let name = node.name.clone().unwrap_or_default();
@@ -84,12 +89,12 @@ fn free_addresses(
     service: &Service,
     file: &File,
 ) -> Result<impl Iterator<Item = Ipv4Addr> + use<>> {
-    let networks = service
+    let mut pools = service
         .spec
         .networks
         .keys()
-        .filter_map(|it| file.networks.get(it));
-    let mut pools = networks.flat_map(|it| &it.ipam.config);
+        .filter_map(|it| file.networks.get(it))
+        .flat_map(|it| &it.ipam.config);
     let range = |pool: &'_ Pool| pool.ip_range.clone().or(pool.subnet.clone());
     let text = pools.find_map(range).unwrap_or(DEFAULT_POOL.into());
     let parse = || {
@@ -107,11 +112,11 @@ fn free_addresses(
 
 /// Returns the names that all replicas of a service have.
 fn aliases(service: &Service, all: &[Service]) -> Vec<String> {
-    let links = all
+    let linked = all
         .iter()
         .flat_map(|it| &it.spec.links)
-        .filter_map(|it| it.split_once(':'));
-    let linked = links.filter(|(name, _)| *name == service.name);
+        .filter_map(|it| it.split_once(':'))
+        .filter(|(name, _)| *name == service.name);
     let mut aliases = vec![service.name.clone()];
     aliases.extend(service.spec.container_name.clone());
     aliases.extend(endpoints(service).flat_map(|it| it.aliases.clone()));

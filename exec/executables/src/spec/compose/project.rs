@@ -162,11 +162,11 @@ fn map_host_paths(config: &mut Value, change: impl Fn(&str) -> String) {
     };
     for service in entries(config, "services") {
         let mounts = service.get_mut("volumes").and_then(Value::as_array_mut);
-        let binds = mounts
+        mounts
             .into_iter()
             .flatten()
-            .filter(|it| it["type"] == "bind");
-        binds.for_each(|it| apply(it.get_mut("source")));
+            .filter(|it| it["type"] == "bind")
+            .for_each(|it| apply(it.get_mut("source")));
     }
     for section in ["secrets", "configs"] {
         entries(config, section).for_each(|it| apply(it.get_mut("file")));
@@ -286,8 +286,10 @@ impl Compose {
         if !sections.are_several() {
             return Ok(None);
         }
-        let copies = texts.iter().map(|it| write_temporary(it));
-        let copies = copies.collect::<Result<Vec<_>, _>>()?;
+        let copies = texts
+            .iter()
+            .map(|it| write_temporary(it))
+            .collect::<Result<Vec<_>, _>>()?;
         let paths = Vec::from_iter(copies.iter().map(NamedTempFile::path));
         let output = self.print(directory, &paths, "json")?;
         Ok(Some(sections.merge(parse(&output)?)))

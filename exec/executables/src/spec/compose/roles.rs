@@ -54,8 +54,11 @@ pub(super) fn assign(
         service.role = role;
     }
     let count = |selects: fn(Role) -> bool| -> usize {
-        let selected = services.iter().filter(|it| selects(it.role));
-        selected.map(|it| it.spec.replicas()).sum()
+        services
+            .iter()
+            .filter(|it| selects(it.role))
+            .map(|it| it.spec.replicas())
+            .sum()
     };
     let servers = count(|it| it == Role::Server);
     if !(1..=SERVERS_MAX).contains(&servers) {
@@ -83,8 +86,10 @@ fn chosen_roles(services: &[Service], extension: &Extension) -> Result<BTreeMap<
             "`x-sim`: `{key}`: no service `{name}` runs; use one of {known}"
         ))
     };
-    let mut configured = extension.services.keys();
-    configured.try_for_each(|name| require("services", name))?;
+    extension
+        .services
+        .keys()
+        .try_for_each(|name| require("services", name))?;
     let mut roles = BTreeMap::new();
     for (key, names, role) in [
         ("servers", &extension.servers[..], Role::Server),

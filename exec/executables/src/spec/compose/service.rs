@@ -112,10 +112,11 @@ fn container_settings(service: &Service) -> Result<container::Settings> {
     }
     if let Some(text) = &spec.stop_grace_period {
         let period = text.parse::<SignedDuration>().ok();
-        let period = period.filter(|it| (SignedDuration::ZERO..=STOP_GRACE_MAX).contains(it));
-        let period = period.ok_or(format!(
-            "`stop_grace_period`: `{text}` is not a duration of up to 1h"
-        ))?;
+        let period = period
+            .filter(|it| (SignedDuration::ZERO..=STOP_GRACE_MAX).contains(it))
+            .ok_or(format!(
+                "`stop_grace_period`: `{text}` is not a duration of up to 1h"
+            ))?;
         settings.stop_grace_ns = period.as_nanos() as u64;
     }
     Ok(settings)
@@ -169,8 +170,12 @@ fn dependencies(service: &Service, all: &[Service]) -> Result<Vec<Dependency>> {
                 "is a server, which must not exit; change its role in `x-sim`"
             }
             _ => {
-                let machines = other.machine_names().into_iter();
-                dependencies.extend(machines.map(|machine| Dependency { machine, condition }));
+                dependencies.extend(
+                    other
+                        .machine_names()
+                        .into_iter()
+                        .map(|machine| Dependency { machine, condition }),
+                );
                 continue;
             }
         };

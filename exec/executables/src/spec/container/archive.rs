@@ -46,9 +46,8 @@ enum Document {
 fn blob_path(descriptor: &Descriptor) -> Result<String> {
     let hash = descriptor
         .as_digest_sha256()
-        .filter(|it| Store::is_hash(it));
-    let hash =
-        hash.ok_or_else(|| corrupt(format!("`{}` is not a SHA-256 digest", descriptor.digest())))?;
+        .filter(|it| Store::is_hash(it))
+        .ok_or_else(|| corrupt(format!("`{}` is not a SHA-256 digest", descriptor.digest())))?;
     Ok(format!("blobs/sha256/{hash}"))
 }
 

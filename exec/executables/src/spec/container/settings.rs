@@ -217,8 +217,11 @@ impl ContainerImage {
 
     /// The arguments of `EXPOSE`, such as `5432/tcp`.
     pub fn exposed_ports(&self) -> impl Iterator<Item = &String> {
-        let ports = self.unpacked.defaults.exposed_ports.iter();
-        ports.flat_map(|it| it.keys())
+        self.unpacked
+            .defaults
+            .exposed_ports
+            .iter()
+            .flat_map(|it| it.keys())
     }
 
     /// Converts Docker's form of a health check, such as `["CMD", "true"]`.
@@ -250,9 +253,9 @@ impl ContainerImage {
             .iter()
             .flatten()
             .map(|(path, _)| path.as_str());
-        let all = [defaults.working_dir.as_deref().unwrap_or_default()]
+        [defaults.working_dir.as_deref().unwrap_or_default()]
             .into_iter()
-            .chain(volumes);
-        all.map(|path| format!("/{}", path.trim_start_matches('/')))
+            .chain(volumes)
+            .map(|path| format!("/{}", path.trim_start_matches('/')))
     }
 }

@@ -127,8 +127,9 @@ impl Generator for Task {
             return Vec::new();
         };
         let numbers = numbered.into_iter().flat_map(|item| self.numbers(item, id));
-        let names = named.into_iter().map(|it| it.name().to_vec());
-        names
+        named
+            .into_iter()
+            .map(|it| it.name().to_vec())
             .chain(numbers.map(|it| it.to_string().into_bytes()))
             .collect()
     }

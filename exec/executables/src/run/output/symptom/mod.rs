@@ -43,8 +43,10 @@ fn below_handlers(stack: &Backtrace) -> &[Location] {
 
 /// Returns whether the process has sent the signal to itself.
 fn is_deliberate(stack: &Backtrace) -> bool {
-    let mut functions = below_handlers(stack).iter().filter_map(Location::function);
-    functions.any(|it| matches!(&*it.name(), "abort" | "raise" | "gsignal" | "kill"))
+    below_handlers(stack)
+        .iter()
+        .filter_map(Location::function)
+        .any(|it| matches!(&*it.name(), "abort" | "raise" | "gsignal" | "kill"))
 }
 
 /// Names the innermost frames outside the system's libraries. Generated code has no stable name.

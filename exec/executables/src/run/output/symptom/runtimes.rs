@@ -125,10 +125,9 @@ fn go_panic(lines: &[&str]) -> Option<Symptom> {
     let stack = lines
         .iter()
         .position(|line| line.starts_with("goroutine "))?;
-    let functions = lines[stack..]
+    let mut own = lines[stack..]
         .iter()
-        .filter_map(|line| regex!(r"^(\S+)\(.*\)$").captures(line));
-    let mut own = functions
+        .filter_map(|line| regex!(r"^(\S+)\(.*\)$").captures(line))
         .filter(|it| !regex!(r"^(panic$|runtime\.|log\.|go\.uber\.org/zap)").is_match(&it[1]));
     Some(Symptom::Frames {
         what: normalize(lines[0]),
@@ -166,12 +165,14 @@ fn java_or_node_exception(lines: &[&str]) -> Option<Symptom> {
         .iter()
         .take(MESSAGE_LINES_MAX)
         .position(|line| frame.is_match(line))?;
-    let stack = lines[first..].iter().map_while(|line| frame.captures(line));
-    let own = stack.filter(|it| !regex!(r"^(java|jdk|sun|org\.junit)\.|\bnode:").is_match(&it[1]));
-    let frames = own.map(|it| Frame {
-        place: regex!(r"[^\s(]*/").replace(&it[1], "").into(),
-        source: None,
-    });
+    let frames = lines[first..]
+        .iter()
+        .map_while(|line| frame.captures(line))
+        .filter(|it| !regex!(r"^(java|jdk|sun|org\.junit)\.|\bnode:").is_match(&it[1]))
+        .map(|it| Frame {
+            place: regex!(r"[^\s(]*/").replace(&it[1], "").into(),
+            source: None,
+        });
     Some(exception(&head[1], frames))
 }
 

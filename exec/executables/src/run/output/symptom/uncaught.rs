@@ -78,8 +78,12 @@ impl Report {
     fn in_node(before: &VecDeque<Line>, line: &Line) -> Option<Report> {
         regex!(r"^Node\.js v\d+\S*$").find(&line.text)?;
         let is_outside = |it: &Line| line.at_ns - it.at_ns > BURST_NS;
-        let burst = before.range(before.partition_point(is_outside)..);
-        let mut lines = Vec::from_iter(burst.chain([line]).cloned());
+        let mut lines = Vec::from_iter(
+            before
+                .range(before.partition_point(is_outside)..)
+                .chain([line])
+                .cloned(),
+        );
         let mark = lines.iter().position(|it| it.text.trim() == "^");
         lines.drain(..mark.unwrap_or(0));
         Some(Report::new(Runtime::Node, true, lines))
