@@ -21,7 +21,7 @@ impl PropertyCounts {
             && self
                 .evaluations
                 .as_ref()
-                .is_some_and(|it| it.evaluated == 0)
+                .is_some_and(|counts| counts.evaluated == 0)
     }
 }
 
@@ -55,7 +55,10 @@ impl Checks {
         }
         // A violated assertion is already counted under its message.
         if let Verdict::Invalid { property, .. } = &outcome.verdict
-            && outcome.assertions.values().all(|it| it.violated == 0)
+            && outcome
+                .assertions
+                .values()
+                .all(|assertion| assertion.violated == 0)
         {
             self.properties
                 .entry(property.clone())
@@ -66,14 +69,16 @@ impl Checks {
 
     /// Returns whether the simulator counts evaluations.
     pub fn has_evaluations(&self) -> bool {
-        self.properties.values().any(|it| it.evaluations.is_some())
+        self.properties
+            .values()
+            .any(|property| property.evaluations.is_some())
     }
 
     /// Returns the names of the properties whose counts show that no run has evaluated them.
     pub fn never_evaluated(&self) -> Vec<&str> {
         self.properties
             .iter()
-            .filter(|(_, it)| it.is_never_evaluated())
+            .filter(|(_, property)| property.is_never_evaluated())
             .map(|(name, _)| name.as_str())
             .collect()
     }
@@ -82,7 +87,7 @@ impl Checks {
     pub fn unmet_assertions(&self) -> impl Iterator<Item = &String> {
         self.assertions
             .iter()
-            .filter(|(_, it)| it.is_unmet())
+            .filter(|(_, assertion)| assertion.is_unmet())
             .map(|(message, _)| message)
     }
 }

@@ -185,8 +185,8 @@ fn is_only_in(failure: &Failure, sweep: &SweepSummary, other: &SweepSummary) -> 
         let alike = summary
             .failures
             .iter()
-            .filter(|it| it.signature == failure.signature);
-        Vec::from_iter(alike.map(|it| &it.position))
+            .filter(|candidate| candidate.signature == failure.signature);
+        Vec::from_iter(alike.map(|candidate| &candidate.position))
     });
     theirs.len() < ours.len() && !theirs.contains(&&failure.position)
 }

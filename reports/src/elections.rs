@@ -49,7 +49,8 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
             Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
                 // A server can lead the same epoch in two clusters, but not concurrently, so the
                 // learner belongs to the most recent matching election.
-                let is_followed = |it: &&mut Election| (it.epoch, it.leader) == (epoch, leader);
+                let is_followed =
+                    |election: &&mut Election| (election.epoch, election.leader) == (epoch, leader);
                 if let Some(election) = found.iter_mut().rfind(is_followed) {
                     election.learners.insert(event.server);
                 }

@@ -139,7 +139,9 @@ fn write_latency(out: &mut String, lanes: &Lanes) {
     out.push_str(LATENCY);
     out.push_str("<div class=\"legend\">");
     for result in [Completion::Ok, Completion::Failed, Completion::Unknown] {
-        let count = operations().filter(|it| it.completion == result).count();
+        let count = operations()
+            .filter(|operation| operation.completion == result)
+            .count();
         let name = result.name();
         *out += &format!("<span><i class=\"{name}-point\"></i>{count} {name}</span>");
     }

@@ -141,7 +141,7 @@ impl SweepRun {
     pub fn number(&self) -> u64 {
         self.trial
             .as_ref()
-            .map_or(self.outcome.seed, |it| it.number)
+            .map_or(self.outcome.seed, |trial| trial.number)
     }
 }
 
@@ -207,8 +207,10 @@ impl Sweep {
             ));
         }
         if self.start_time != other.start_time && self.has_options_of(other) {
-            let describe = |it: Option<u32>| {
-                it.map_or("the system's own".into(), |it| format!("--start-time {it}"))
+            let describe = |start_time: Option<u32>| {
+                start_time.map_or("the system's own".into(), |seconds| {
+                    format!("--start-time {seconds}")
+                })
             };
             return Some(format!(
                 "the date ({} and {})",

@@ -110,13 +110,13 @@ impl SearchSummary {
     pub fn progress(&self) -> String {
         let sites = self.sites.len();
         let tried_sites = sites - self.untried_sites().count();
-        let tried: u64 = self.states.values().map(|it| it.tried).sum();
-        let listed: u64 = self.states.values().map(|it| it.listed).sum();
+        let tried: u64 = self.states.values().map(|counts| counts.tried).sum();
+        let listed: u64 = self.states.values().map(|counts| counts.listed).sum();
         format!("{tried_sites} of {sites} sites and {tried} of {listed} states")
     }
 
     fn untried_sites(&self) -> impl Iterator<Item = &SiteSummary> {
-        self.sites.iter().filter(|it| it.states.tried == 0)
+        self.sites.iter().filter(|site| site.states.tried == 0)
     }
 
     /// Explains why the search is incomplete. An exhausted budget is its normal end.
@@ -124,7 +124,7 @@ impl SearchSummary {
         let mut gaps = Vec::from_iter(
             self.missing_shards
                 .iter()
-                .map(|it| format!("a shard is missing: `{it}`")),
+                .map(|command| format!("a shard is missing: `{command}`")),
         );
         if self.states.is_empty() {
             gaps.push(
@@ -132,7 +132,7 @@ impl SearchSummary {
                  `data` directory, and `kill-at` or a disk error must be enabled"
                     .into(),
             );
-        } else if self.states.values().all(|it| it.tried == 0) {
+        } else if self.states.values().all(|counts| counts.tried == 0) {
             gaps.push("no fault was tried; raise the budget".into());
         }
         gaps

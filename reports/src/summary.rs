@@ -222,7 +222,7 @@ impl Summary {
         let width = self
             .servers
             .iter()
-            .map(|it| names.server_label(it.id).len())
+            .map(|server| names.server_label(server.id).len())
             .fold(width, usize::max);
         format!("{:<width$}", names.server_label(id))
     }

@@ -471,7 +471,7 @@ impl Tally {
         s.commands = self
             .parts
             .iter()
-            .map(|it| it.sweep.command.clone())
+            .map(|part| part.sweep.command.clone())
             .collect();
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
         self.file_triggers.retain(|_, has_fired| !*has_fired);
@@ -513,7 +513,7 @@ impl Part {
         let missing = self
             .shards
             .clone()
-            .filter(|it| !self.places.contains_key(it))
+            .filter(|shard| !self.places.contains_key(shard))
             .map(|shard| self.resume(shard))
             .take(SHARDS_LISTED)
             .collect();
@@ -539,7 +539,10 @@ impl Part {
     }
 
     fn interrupted_place(&self, shard: u64) -> Option<&PathBuf> {
-        let (_, place) = self.interrupted.iter().find(|(it, _)| *it == shard)?;
+        let (_, place) = self
+            .interrupted
+            .iter()
+            .find(|(interrupted, _)| *interrupted == shard)?;
         Some(place)
     }
 
@@ -588,11 +591,14 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     seeds.truncate(SEEDS_LISTED);
     let first = runs.first().expect("a failure has a run");
     let id = (first.number(), first.scenario.clone());
-    let earlier: usize = parts.iter().map(|it| it.done.range(..&id).count()).sum();
+    let earlier: usize = parts
+        .iter()
+        .map(|part| part.done.range(..&id).count())
+        .sum();
     let is_unknown = parts
         .iter()
-        .filter(|it| it.always_fails_with(&identity))
-        .map(|it| it.done.len())
+        .filter(|part| part.always_fails_with(&identity))
+        .map(|part| part.done.len())
         .sum::<usize>()
         == runs.len();
     let verdict = if is_unknown {
@@ -730,7 +736,11 @@ impl<'a> Versions<'a> {
                 return Err(two_versions(&file, results, origin));
             }
         }
-        if !self.sweeps.iter().any(|(it, _)| it.has_options_of(sweep)) {
+        if !self
+            .sweeps
+            .iter()
+            .any(|(earlier, _)| earlier.has_options_of(sweep))
+        {
             self.sweeps.push((sweep.clone(), results));
         }
         Ok(())
@@ -838,7 +848,9 @@ impl fmt::Display for SweepSummary {
         for gap in self.other_gaps() {
             writeln!(f, "not run    {gap}")?;
         }
-        self.searches.iter().try_for_each(|it| write!(f, "{it}"))?;
+        self.searches
+            .iter()
+            .try_for_each(|search| write!(f, "{search}"))?;
         // Coverage is printed only if there is no new failure. `--json` always includes it.
         if self.failures.iter().all(|failure| failure.known) {
             self.print_coverage(f)?;
@@ -1051,7 +1063,7 @@ mod tests {
     fn open_sweep_is_not_completed_by_another_directory_or_without_all_its_files() {
         let mut sweep = Sweep::new("sim sweep".into(), "abc", (0, None), (0, 1));
         sweep.scenarios = ["a.toml", "b.toml"]
-            .map(|it| (it.into(), String::new()))
+            .map(|name| (name.into(), String::new()))
             .into();
         let summary = |places: &[(&str, bool)], files: &[&str]| {
             let mut tally = Tally::default();

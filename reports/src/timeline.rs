@@ -238,7 +238,7 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
         .outcome
         .evidence()
         .iter()
-        .filter_map(|it| mark(run, it, &mut all, history_start))
+        .filter_map(|evidence| mark(run, evidence, &mut all, history_start))
         .collect();
     let (of_servers, of_clients) = all.split_at_mut(history_start);
     let unrecorded_requests = requests::pin(run, of_servers, of_clients);
@@ -386,7 +386,9 @@ fn mark(
     let identifiers = run.vocabulary.identifiers;
     let names = identifiers(&evidence.text);
     let (mut named, others): (Vec<_>, Vec<_>) = step.partition(|entry| {
-        let is_named = identifiers(&entry.text).iter().any(|it| names.contains(it));
+        let is_named = identifiers(&entry.text)
+            .iter()
+            .any(|identifier| names.contains(identifier));
         is_own(entry) && (is_named || entry.text == evidence.text)
     });
     let is_identified = !named.is_empty();
@@ -437,7 +439,10 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         return Vec::new();
     }
     // A verdict that cites no event was reached at the end of the run.
-    let cites_event = run.outcome.citations().any(|it| it.source != Source::Stall);
+    let cites_event = run
+        .outcome
+        .citations()
+        .any(|citation| citation.source != Source::Stall);
     let last = all.iter().rposition(|entry| cites_event && entry.evidence);
     let all = &all[..last.map_or(all.len(), |index| index + 1)];
     let mut servers = BTreeSet::new();
@@ -449,7 +454,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
             // Unlike an executable, a compiled-in client has no output that could explain its panic.
             // Its assertion may concern any of the clients, because they can share state.
             Source::Machine { .. } if run.outcome.system.is_none() => {
-                clients.extend(run.history.iter().map(|it| it.process));
+                clients.extend(run.history.iter().map(|record| record.process));
             }
             Source::Machine { .. } | Source::Stall => {}
         }
@@ -468,7 +473,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
         .outcome
         .evidence()
         .iter()
-        .flat_map(|it| identifiers(&it.text))
+        .flat_map(|evidence| identifiers(&evidence.text))
         .collect();
     for name in &names {
         let about = |entry: &TimelineEntry| {
@@ -821,7 +826,7 @@ mod tests {
         dir.set_evidence(vec![Evidence::at(2_500_000_000, source, verdict)]);
         let early = trace
             .iter()
-            .map(|it| it.replacen(' ', ".000000 ", 1) + "\n");
+            .map(|line| line.replacen(' ', ".000000 ", 1) + "\n");
         let late = (0..ENTRIES_MAX).map(|n| format!("2400.{n:06} s2 fault number {n}\n"));
         dir.put("trace.log", &String::from_iter(early.chain(late)));
         timeline(&dir)
@@ -889,8 +894,8 @@ mod tests {
             ("errs", ""),
         ] {
             let text = crowded_timeline(verdict, &trace);
-            let changes = text.lines().filter(|it| it.contains("changes "));
-            let values = String::from_iter(changes.filter_map(|it| it.chars().last()));
+            let changes = text.lines().filter(|line| line.contains("changes "));
+            let values = String::from_iter(changes.filter_map(|line| line.chars().last()));
             assert_eq!(values, expected, "{text}");
         }
     }
@@ -946,7 +951,7 @@ mod tests {
         let stall = Evidence::stall(2_000_000_000);
         let shown = || {
             let text = timeline(&dir);
-            ["SnapEnd", "Pong", "write failed", "warns once"].map(|it| text.contains(it))
+            ["SnapEnd", "Pong", "write failed", "warns once"].map(|word| text.contains(word))
         };
         dir.set_evidence(vec![cited.clone(), stall.clone()]);
         assert_eq!(shown(), [true; 4]);
@@ -1019,8 +1024,14 @@ mod tests {
                 .lanes()
                 .entries
                 .into_iter()
-                .filter(|it| it.evidence)
-                .map(|it| (it.time, it.place(&MachineNames::default()), it.text))
+                .filter(|entry| entry.evidence)
+                .map(|entry| {
+                    (
+                        entry.time,
+                        entry.place(&MachineNames::default()),
+                        entry.text,
+                    )
+                })
                 .collect();
             assert_eq!(cited, [(time, host.into(), marked.into())]);
         }

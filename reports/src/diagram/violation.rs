@@ -69,9 +69,17 @@ impl Violation {
         let mut violation = Violation::default();
         let mut cycle = Vec::new();
         for (index, evidence) in run.outcome.evidence().iter().enumerate() {
-            if let Some(place) = evidence.cites.and_then(|it| Place::of(it, lanes, rows)) {
+            if let Some(place) = evidence
+                .cites
+                .and_then(|citation| Place::of(citation, lanes, rows))
+            {
                 let badge = violation.cite(place, &evidence.text);
-                cycle.extend(evidence.dependency.as_deref().map(|it| (badge.mark, it)));
+                cycle.extend(
+                    evidence
+                        .dependency
+                        .as_deref()
+                        .map(|dependency| (badge.mark, dependency)),
+                );
                 violation.badges.insert(index, badge);
             }
         }
@@ -124,7 +132,11 @@ impl Violation {
             .marks
             .iter()
             .flat_map(|mark| [us(mark.place.from), us(mark.place.until)])
-            .chain(self.stall.iter().flat_map(|it| [it.from, it.until]))
+            .chain(
+                self.stall
+                    .iter()
+                    .flat_map(|stall| [stall.from, stall.until]),
+            )
             .collect();
         // A single event, such as a crash, needs context: the events since the last fault.
         if self.links.is_empty() && self.stall.is_none() {
@@ -242,7 +254,7 @@ mod tests {
         violation
             .links
             .iter()
-            .map(|it| (it.from, it.to, &*it.text))
+            .map(|link| (link.from, link.to, &*link.text))
             .collect()
     }
 

@@ -132,9 +132,11 @@ impl Symptom {
     pub fn position(&self) -> Option<String> {
         match self {
             Symptom::Assertion { text } => Some(LINE_IN_TEXT.find(text)?.as_str().into()),
-            Symptom::Panic { location, .. } => Some(location.clone()).filter(|it| !it.is_empty()),
+            Symptom::Panic { location, .. } => {
+                Some(location.clone()).filter(|location| !location.is_empty())
+            }
             Symptom::Frames { frames, .. } => {
-                Some(frames.join(" < ")).filter(|it| without_position(it) != *it)
+                Some(frames.join(" < ")).filter(|stack| without_position(stack) != *stack)
             }
             Symptom::Anomaly { .. } | Symptom::Message { .. } => None,
         }
@@ -155,7 +157,7 @@ impl Symptom {
             Symptom::Frames {
                 frames, wording, ..
             } => {
-                *frames = frames.iter().map(|it| without_position(it)).collect();
+                *frames = frames.iter().map(|frame| without_position(frame)).collect();
                 frames.dedup();
                 wording.0.clone()
             }

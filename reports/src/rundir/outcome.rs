@@ -203,7 +203,9 @@ pub struct SystemFile {
 impl fmt::Display for SystemFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, with the disk model {}", self.path, self.disk_model)?;
-        self.settings.iter().try_for_each(|it| write!(f, ", {it}"))
+        self.settings
+            .iter()
+            .try_for_each(|setting| write!(f, ", {setting}"))
     }
 }
 
@@ -327,7 +329,7 @@ impl Outcome {
         let counts = self.evaluations.get(property);
         self.verdict == Verdict::Valid
             && !self.unchecked.iter().any(|name| name == property)
-            && (self.evaluations.is_empty() || counts.is_some_and(|it| it.evaluated > 0))
+            && (self.evaluations.is_empty() || counts.is_some_and(|counts| counts.evaluated > 0))
     }
 
     /// Returns the identity of the failure, or `None` for a valid run.
@@ -383,12 +385,16 @@ impl Outcome {
     }
 
     pub fn citations(&self) -> impl Iterator<Item = Citation> {
-        self.evidence().iter().filter_map(|it| it.cites)
+        self.evidence().iter().filter_map(|evidence| evidence.cites)
     }
 
     /// For a liveness failure, when the stall began, in nanoseconds.
     pub fn stall_ns(&self) -> Option<u64> {
-        Some(self.citations().find(|it| it.source == Source::Stall)?.time)
+        Some(
+            self.citations()
+                .find(|citation| citation.source == Source::Stall)?
+                .time,
+        )
     }
 
     /// Formats the numbers of commits, elections, kills, halts, stops and restarts.
@@ -423,11 +429,13 @@ impl Outcome {
     pub fn print(&self, replay: &str) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: &str| out += &format!("{name:<10} {text}\n");
-        let sources = || self.citations().map(|it| it.source);
-        if sources().any(|it| matches!(it, Source::Client { .. })) {
+        let sources = || self.citations().map(|citation| citation.source);
+        if sources().any(|source| matches!(source, Source::Client { .. })) {
             line("legend", "process N is a client, as in Jepsen");
         }
-        if sources().any(|it| matches!(it, Source::Server { process, .. } if process.is_some())) {
+        if sources()
+            .any(|source| matches!(source, Source::Server { process, .. } if process.is_some()))
+        {
             line(
                 "legend",
                 "(start N) after a server id is a counter that increases when that server restarts",
@@ -572,7 +580,9 @@ mod tests {
     fn only_a_valid_run_has_abridged_lists() {
         let mut outcome = Outcome::new(7);
         outcome.verdict = Verdict::Valid;
-        outcome.faults = (10..99).map(|it| (format!("kind-{it}"), 1)).collect();
+        outcome.faults = (10..99)
+            .map(|number| (format!("kind-{number}"), 1))
+            .collect();
         outcome.skipped = outcome.faults.clone();
         let text = outcome.print("");
         assert!(text.lines().all(|line| line.len() < 240), "{text}");

@@ -28,13 +28,14 @@ pub struct TriggerOutcome {
 
 /// Summarises the triggers of a run in one line.
 pub(crate) fn describe_triggers(triggers: &[TriggerOutcome]) -> String {
-    let unfired = Vec::from_iter(triggers.iter().filter(|it| it.fired_ns.is_none()));
+    let unfired = Vec::from_iter(triggers.iter().filter(|trigger| trigger.fired_ns.is_none()));
     let fired = triggers.len() - unfired.len();
     let counts = format!("{fired} of {} fired", triggers.len());
     match unfired.len() {
         0 => counts,
         1..=EVENTS_NAMED_MAX => {
-            let events = Vec::from_iter(unfired.iter().map(|it| format!("`{}`", it.event)));
+            let events =
+                Vec::from_iter(unfired.iter().map(|trigger| format!("`{}`", trigger.event)));
             format!("{counts}; never fired: {}", events.join(", "))
         }
         _ => format!("{counts}; --json lists those that never did"),

@@ -61,7 +61,11 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
 }
 
 fn headline(summary: &SweepSummary) -> String {
-    let known = summary.failures.iter().filter(|it| it.known).count();
+    let known = summary
+        .failures
+        .iter()
+        .filter(|failure| failure.known)
+        .count();
     let mut text = match summary.failures.len() {
         0 => "no failure".into(),
         distinct => counted(distinct as u64, "distinct failure"),
@@ -83,7 +87,10 @@ fn totals(summary: &SweepSummary) -> String {
         out += &format!("<div><dt>{name}</dt><dd><b>{value}</b>{detail}</dd></div>\n");
     };
     tile("Runs", summary.runs.to_string(), counts(&summary.verdicts));
-    if let Some(last) = summary.failures.iter().max_by_key(|it| it.first_run)
+    if let Some(last) = summary
+        .failures
+        .iter()
+        .max_by_key(|failure| failure.first_run)
         && let Some(seed) = last.seeds.first()
     {
         let since = counted(summary.runs.saturating_sub(last.first_run), "run");

@@ -82,7 +82,8 @@ fn is_page_name(name: &str) -> bool {
 
 fn is_generated(path: &Path) -> bool {
     let mut start = [0; MARKER.len()];
-    path.symlink_metadata().is_ok_and(|it| it.is_file())
+    path.symlink_metadata()
+        .is_ok_and(|metadata| metadata.is_file())
         && File::open(path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok())
         && start == MARKER.as_bytes()
 }

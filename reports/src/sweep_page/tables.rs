@@ -216,7 +216,7 @@ fn side_by_side(charts: &[String]) -> String {
     let charts: Vec<&str> = charts
         .iter()
         .map(String::as_str)
-        .filter(|it| !it.is_empty())
+        .filter(|chart| !chart.is_empty())
         .collect();
     if charts.is_empty() {
         return String::new();
@@ -262,12 +262,12 @@ pub fn events(summary: &SweepSummary) -> String {
 }
 
 pub fn searches(summary: &SweepSummary) -> String {
-    let counts = |it: StateCounts| number_cells(&[it.listed, it.tried, it.failed]);
+    let counts = |states: StateCounts| number_cells(&[states.listed, states.tried, states.failed]);
     let sites = |title: &str, sites: Vec<&SiteSummary>| {
-        let row = |it: &&SiteSummary| {
-            name_cell(&it.call, &it.functions)
-                + &number_cells(&[it.occurrences])
-                + &counts(it.states)
+        let row = |site: &&SiteSummary| {
+            name_cell(&site.call, &site.functions)
+                + &number_cells(&[site.occurrences])
+                + &counts(site.states)
         };
         let columns = ["Site", "Occurrences", "States", "Tried", "Failed"];
         let rows = Vec::from_iter(sites.iter().map(row));
@@ -287,12 +287,12 @@ pub fn searches(summary: &SweepSummary) -> String {
             search
                 .states
                 .iter()
-                .map(|(name, it)| name_cell(name, "") + &counts(*it)),
+                .map(|(name, states)| name_cell(name, "") + &counts(*states)),
         );
         out += &table("stops", &["Fault", "States", "Tried", "Failed"], &rows);
         let (mut tried, untried): (Vec<_>, _) =
-            search.sites.iter().partition(|it| it.states.tried > 0);
-        tried.sort_by_key(|it| Reverse(it.states.failed));
+            search.sites.iter().partition(|site| site.states.tried > 0);
+        tried.sort_by_key(|site| Reverse(site.states.failed));
         out += &sites("Sites tried", tried);
         out += &sites("Sites not tried", untried);
     }
@@ -303,7 +303,10 @@ pub fn excused(summary: &SweepSummary) -> String {
     let rows: Vec<String> = summary
         .excused
         .iter()
-        .map(|it| name_cell(&it.stop.what, &it.stop.output) + &number_cells(&[it.runs, it.seed]))
+        .map(|excuse| {
+            name_cell(&excuse.stop.what, &excuse.stop.output)
+                + &number_cells(&[excuse.runs, excuse.seed])
+        })
         .collect();
     table(
         "stops",

@@ -20,13 +20,14 @@ const LAST_EVENTS: usize = 2;
 pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u16>) -> Vec<usize> {
     let evidence = run.outcome.evidence().iter();
     let mut servers = cited.clone();
-    servers.extend(evidence.clone().flat_map(|it| servers_in(&it.text)));
-    let subjects = Vec::from_iter(evidence.flat_map(|it| (run.vocabulary.subjects)(&it.text)));
+    servers.extend(evidence.clone().flat_map(|record| servers_in(&record.text)));
+    let subjects =
+        Vec::from_iter(evidence.flat_map(|record| (run.vocabulary.subjects)(&record.text)));
     // The changes of each subject, by server, from the newest.
     let mut changes: BTreeMap<usize, BTreeMap<Option<u16>, Vec<usize>>> = BTreeMap::new();
     for (index, entry) in all.iter().enumerate().rev() {
         for subject in (run.vocabulary.changes)(&entry.text) {
-            let Some(position) = subjects.iter().position(|it| *it == subject) else {
+            let Some(position) = subjects.iter().position(|known| *known == subject) else {
                 continue;
             };
             for owner in owners(entry, subject, &servers) {
@@ -35,7 +36,7 @@ pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u1
                     .or_default()
                     .entry(owner)
                     .or_default();
-                let is_repeated = found.iter().any(|it| all[*it].text == entry.text);
+                let is_repeated = found.iter().any(|earlier| all[*earlier].text == entry.text);
                 if found.len() < CHANGES_PER_SUBJECT && !is_repeated {
                     found.push(index);
                 }
@@ -48,7 +49,7 @@ pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u1
         let nth = |age| {
             by_server
                 .values()
-                .filter_map(move |it| it.get(age).copied())
+                .filter_map(move |indices| indices.get(age).copied())
         };
         turns.extend((0..CHANGES_PER_SUBJECT).flat_map(nth).enumerate());
     }
@@ -71,8 +72,12 @@ pub(super) fn last_events_of_stuck_servers(
     }
     // A statement that cites a server has that server as its subject.
     let first = run.outcome.evidence().first();
-    let first = first.filter(|it| it.cites.is_none());
-    let mut stuck = BTreeSet::from_iter(first.into_iter().flat_map(|it| servers_in(&it.text)));
+    let first = first.filter(|evidence| evidence.cites.is_none());
+    let mut stuck = BTreeSet::from_iter(
+        first
+            .into_iter()
+            .flat_map(|evidence| servers_in(&evidence.text)),
+    );
     if stuck.is_empty() {
         stuck.clone_from(cited);
     }
@@ -84,7 +89,7 @@ pub(super) fn last_events_of_stuck_servers(
                 continue;
             };
             let last = found.entry((id, sort)).or_default();
-            if last.len() < count && last.iter().all(|it| all[*it].text != entry.text) {
+            if last.len() < count && last.iter().all(|earlier| all[*earlier].text != entry.text) {
                 last.push(index);
             }
         }
@@ -124,9 +129,12 @@ impl Sort {
 
 /// Returns the id of each `server N` in `text`.
 fn servers_in(text: &str) -> impl Iterator<Item = u16> {
-    text.split("server ")
-        .skip(1)
-        .filter_map(|it| it.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok())
+    text.split("server ").skip(1).filter_map(|rest| {
+        rest.split(|c: char| !c.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
+    })
 }
 
 /// Returns those of `servers` on which an event changes `subject`. `None` owns the shared state.
@@ -161,14 +169,17 @@ pub(super) fn faults_of_named_files(
     shown: &BTreeSet<usize>,
 ) -> Vec<usize> {
     let mut faults = Vec::new();
-    for &index in shown.iter().filter(|it| !all[**it].is_fault()) {
+    for &index in shown.iter().filter(|index| !all[**index].is_fault()) {
         let entry = &all[index];
         let subjects = (run.vocabulary.subjects)(&entry.text);
-        for file in subjects.iter().filter(|it| matches!(it, Subject::File(_))) {
-            faults.extend(all[..index].iter().rposition(|it| {
-                it.is_fault()
-                    && it.who == entry.who
-                    && (run.vocabulary.changes)(&it.text).contains(file)
+        for file in subjects
+            .iter()
+            .filter(|subject| matches!(subject, Subject::File(_)))
+        {
+            faults.extend(all[..index].iter().rposition(|earlier| {
+                earlier.is_fault()
+                    && earlier.who == entry.who
+                    && (run.vocabulary.changes)(&earlier.text).contains(file)
             }));
         }
     }
@@ -182,6 +193,6 @@ pub(super) fn whole_faults(all: &[TimelineEntry], shown: &BTreeSet<usize>) -> Ve
         (entry.is_fault() && entry.kind != EntryKind::Repetition).then_some((entry.who, entry.time))
     };
     let places = BTreeSet::from_iter(shown.iter().filter_map(place));
-    let is_shown = |index: &usize| place(index).is_some_and(|it| places.contains(&it));
+    let is_shown = |index: &usize| place(index).is_some_and(|found| places.contains(&found));
     (0..all.len()).filter(is_shown).collect()
 }

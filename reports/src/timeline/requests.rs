@@ -83,7 +83,7 @@ fn request_of(history: &[ClientRecord], index: usize) -> Option<usize> {
     let id = invoked_id(record).or(completed_id(record))?;
     history[..=index]
         .iter()
-        .rposition(|it| it.process == record.process && invoked_id(it) == Some(id))
+        .rposition(|earlier| earlier.process == record.process && invoked_id(earlier) == Some(id))
 }
 
 fn response_to(history: &[ClientRecord], index: usize) -> Option<usize> {
@@ -121,8 +121,11 @@ fn stand_in(run: &Run, name: RequestName, evidence: &Evidence) -> Option<Timelin
     let connected = RecordKind::Connected {
         session: name.session,
     };
-    let client = run.history.iter().rfind(|it| it.kind == connected)?;
-    let cited = run.outcome.citations().map(|it| it.time).max();
+    let client = run
+        .history
+        .iter()
+        .rfind(|record| record.kind == connected)?;
+    let cited = run.outcome.citations().map(|citation| citation.time).max();
     let time = cited.unwrap_or(run.outcome.virtual_ns);
     Some(TimelineEntry::of_evidence(
         time,
@@ -143,7 +146,7 @@ fn pin_messages(run: &Run, request: &ClientRecord, end: u64, of_servers: &mut [T
         (request.time..=end).contains(&entry.time)
             && names_in(&entry.text)
                 .iter()
-                .any(|it| [name, session].contains(it))
+                .any(|named| [name, session].contains(named))
     });
     let mut messages = Vec::from_iter(messages);
     messages.sort_by_key(|entry| entry.time);

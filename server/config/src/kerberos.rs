@@ -58,7 +58,9 @@ impl KerberosCfg {
             removes_realm: removes(file, "kerberos.removeRealmFromPrincipal"),
         };
         // Java ignores a value that is not a number of seconds.
-        let clock_skew_s = defaults.get("clockskew").and_then(|it| it.parse().ok());
+        let clock_skew_s = defaults
+            .get("clockskew")
+            .and_then(|seconds| seconds.parse().ok());
         Ok(KerberosCfg {
             principal,
             keytab: keytab.into(),

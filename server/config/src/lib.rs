@@ -401,7 +401,11 @@ impl ZooCfg {
     }
 
     pub fn has_several_voters(&self) -> bool {
-        self.servers.values().filter(|it| !it.observes).count() > 1
+        self.servers
+            .values()
+            .filter(|member| !member.observes)
+            .count()
+            > 1
     }
 
     /// True if ZooKeeper would run in standalone mode.
@@ -494,7 +498,11 @@ fn unbounded(number: i64) -> usize {
 
 /// True if both paths lead to one directory, for example through a symbolic link or a bind mount.
 fn is_same_dir(a: &Path, b: &Path) -> bool {
-    let identity = |dir| fs::metadata(dir).ok().map(|it| (it.dev(), it.ino()));
+    let identity = |dir| {
+        fs::metadata(dir)
+            .ok()
+            .map(|metadata| (metadata.dev(), metadata.ino()))
+    };
     a == b || identity(a).is_some_and(|a| identity(b) == Some(a))
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
 pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
     let starts: Vec<usize> = read(bytes)?
         .into_iter()
-        .filter_map(|it| unwanted(it.key.trim()).then_some(it.line))
+        .filter_map(|property| unwanted(property.key.trim()).then_some(property.line))
         .collect();
     let mut kept = Vec::new();
     let mut is_dropping = false;

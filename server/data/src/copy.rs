@@ -203,7 +203,7 @@ impl StoreDirs {
                 let file = entry?.file_name();
                 let is_wanted = prefixes
                     .iter()
-                    .any(|it| file.to_string_lossy().starts_with(it));
+                    .any(|prefix| file.to_string_lossy().starts_with(prefix));
                 let original = dir.join(&file);
                 let link = to.join(&file);
                 // The link exists if dataLogDir is another name for dataDir.
@@ -324,7 +324,7 @@ impl StoreDirs {
         for (name, path) in self.files() {
             let hex = name
                 .strip_prefix("snap.")
-                .and_then(|it| it.split('.').nth(1));
+                .and_then(|rest| rest.split('.').nth(1));
             let zxid = hex.and_then(|hex| u64::from_str_radix(hex, 16).ok());
             if let Some(zxid) = zxid.map(Zxid).filter(|zxid| *zxid > bound) {
                 fs::remove_file(&path).map_err(|error| at(&path, error))?;

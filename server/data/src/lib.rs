@@ -256,7 +256,7 @@ fn has_other_voter(cfg: &ZooCfg) -> bool {
         && cfg
             .servers
             .iter()
-            .any(|(id, it)| *id != cfg.me && !it.observes)
+            .any(|(id, member)| *id != cfg.me && !member.observes)
 }
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
@@ -397,7 +397,7 @@ fn find_store(from: &Path, from_logs: &Path) -> anyhow::Result<Option<StoreDirs>
     let has_epochs = |dir: &Path| {
         ["epoch.a", "epoch.b"]
             .iter()
-            .any(|it| dir.join(it).exists())
+            .any(|name| dir.join(name).exists())
     };
     let Some(dir) = [from.into(), own_dir(from)]
         .into_iter()
@@ -459,7 +459,7 @@ fn read_single(file: &Path, options: ReadOptions) -> anyhow::Result<Imported> {
     let state = State::of_snapshot(&snapshot, &[]);
     if snapshot
         .digest
-        .is_some_and(|it| !state.has_digest(it.value))
+        .is_some_and(|digest| !state.has_digest(digest.value))
     {
         warn!(
             file = %file.display(),

@@ -72,7 +72,8 @@ impl Until {
 
 /// Formats Unix ms as RFC 3339, in UTC.
 pub fn format_time(time_ms: i64) -> String {
-    Timestamp::from_millisecond(time_ms).map_or_else(|_| time_ms.to_string(), |it| it.to_string())
+    Timestamp::from_millisecond(time_ms)
+        .map_or_else(|_| time_ms.to_string(), |time| time.to_string())
 }
 
 #[cfg(test)]

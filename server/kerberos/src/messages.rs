@@ -60,7 +60,11 @@ pub(crate) struct PrincipalName<'a> {
 
 impl PrincipalName<'_> {
     pub(crate) fn in_realm(&self, realm: GeneralStringRef<'_>) -> Result<Principal, Rejection> {
-        let components: Vec<_> = self.components.iter().map(|it| it.as_bytes()).collect();
+        let components: Vec<_> = self
+            .components
+            .iter()
+            .map(|component| component.as_bytes())
+            .collect();
         Principal::new(&components, realm.as_bytes()).ok_or_else(|| {
             let name = [&components.join(&b'/'), realm.as_bytes()].join(&b'@');
             Reason::UnsupportedPrincipal.because(format!(

@@ -194,7 +194,10 @@ impl Rule {
             return None;
         }
         let text = format.expand(|index| parts[index]);
-        if filter.as_ref().is_some_and(|it| !it.0.is_match(&text)) {
+        if filter
+            .as_ref()
+            .is_some_and(|pattern| !pattern.0.is_match(&text))
+        {
             return None;
         }
         Some(match substitution {
@@ -308,7 +311,7 @@ impl Template {
         let mut pieces = Vec::new();
         while let Some(next) = take_char(&mut text) {
             pieces.push(if next == '$' {
-                let index = take_number(&mut text, usize::MAX).filter(|it| *it <= components);
+                let index = take_number(&mut text, usize::MAX).filter(|index| *index <= components);
                 let expected = || format!("expected $0 to ${components} in the format");
                 Piece::Reference(index.ok_or_else(expected)?)
             } else {
@@ -328,7 +331,7 @@ impl Template {
                 '\\' => Piece::Literal(take_char(&mut text).ok_or(SYNTAX)?),
                 '$' if skip(&mut text, "{") => {
                     let name = take_until(&mut text, '}')?;
-                    let index = from.capture_names().position(|it| it == Some(name));
+                    let index = from.capture_names().position(|group| group == Some(name));
                     Piece::Reference(index.ok_or_else(expected)?)
                 }
                 '$' => Piece::Reference(take_number(&mut text, last).ok_or_else(expected)?),

@@ -95,7 +95,10 @@ mod tests {
         for time in 10..=last {
             assert_ne!(cache.record(&eve, time, b"", 1), Freshness::Fresh);
         }
-        let entries = cache.partitions.iter().map(|it| it.entries.len());
+        let entries = cache
+            .partitions
+            .iter()
+            .map(|partition| partition.entries.len());
         assert_eq!(entries.sum::<usize>(), PARTITION_ENTRIES_MAX);
         assert_eq!(cache.record(&eve, last, b"other", 1), Freshness::Fresh);
         assert_eq!(cache.record(&bob, 1, b"", 1), Freshness::Fresh);

@@ -121,7 +121,7 @@ fn a_recorded_exchange_fails_before_and_after_a_restart() {
             let mut exchange = Exchange::default();
             let step = |token: &Vec<u8>| acceptor.step(&mut exchange, token, (NOW_S + 2) * 1000);
             let steps: Result<Vec<Step>, _> = tokens.iter().map(step).collect();
-            assert_eq!(steps.map_err(|it| it.reason), Err(expected));
+            assert_eq!(steps.map_err(|rejection| rejection.reason), Err(expected));
         }
     }
 }
@@ -186,7 +186,8 @@ fn keytab_rotation_keeps_the_listed_key_versions_and_the_replay_cache() {
 #[test]
 fn a_keytab_needs_an_aes_key_of_the_service() {
     let file = keytab_file(&[300], &[23, 17]);
-    let versions = |file: &[u8], service| Keytab::parse(file, service).map(|it| it.versions());
+    let versions =
+        |file: &[u8], service| Keytab::parse(file, service).map(|keytab| keytab.versions());
     let service = service();
     let other = Principal::parse("other", "A").unwrap();
     assert_eq!(versions(&file, &service), Ok([300].into()));

@@ -493,7 +493,11 @@ fn voters_with_different_snapshots_and_logs_share_a_recent_checksum() {
     for lag in 0..20 {
         let mut common = checksums(40, 100 - lag);
         common.retain(|zxid, _| recent.contains_key(zxid));
-        assert!(common.iter().all(|(zxid, it)| recent[zxid] == *it));
+        assert!(
+            common
+                .iter()
+                .all(|(zxid, checksum)| recent[zxid] == *checksum)
+        );
         assert!(common.keys().any(|zxid| zxid.0 >= 100 - 3 * lag as u64));
     }
 }

@@ -170,7 +170,7 @@ fn check_membership(cfg: &ZooCfg) -> anyhow::Result<()> {
         let is_voter = cfg
             .servers
             .iter()
-            .any(|(at, it)| at.to_string() == id && !it.observes);
+            .any(|(at, member)| at.to_string() == id && !member.observes);
         Some(!is_voter && !Member::parse(member)?.observes)
     };
     let lines = read_text(&next)?.unwrap_or_default();
@@ -408,7 +408,7 @@ pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> anyhow::Result<S
             continue;
         }
         let mut names = (1_u32..).map(|n| root.join(format!("gamekeeper.undone.{n}")));
-        let aside = names.find(|it| !it.exists()).expect("a name is free");
+        let aside = names.find(|path| !path.exists()).expect("a name is free");
         let moved = fs::rename(&own, &aside).and_then(|()| File::open(root)?.sync_all());
         let hint = "move its content away, and repeat the command";
         moved.map_err(|error| at(&own, format!("cannot rename it: {error}: {hint}")))?;

@@ -175,13 +175,13 @@ async fn the_admin_server_reveals_session_ids_only_at_an_address_that_the_operat
         let cons = server.ask("cons");
         let hex = cons
             .split(',')
-            .find_map(|it| it.strip_prefix("sid=0x"))
+            .find_map(|field| field.strip_prefix("sid=0x"))
             .expect("is listed");
         let id = (u64::from_str_radix(hex, 16).expect("is a number") as i64).to_string();
         let (_, index) = get(admin, "/commands");
         let revealing = index
             .split('"')
-            .filter(|it| it.starts_with("/commands/"))
+            .filter(|link| link.starts_with("/commands/"))
             .map(|path| get(admin, path).1)
             .filter(|page| page.contains(&id) || page.contains(hex));
         assert_eq!(revealing.count(), expected);

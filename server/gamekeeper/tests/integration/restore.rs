@@ -16,7 +16,9 @@ fn restore(arguments: &[&str]) -> Result<String, String> {
     if code != Some(0) {
         return Err(text);
     }
-    let snapshot = files(&site).into_keys().find(|it| it.starts_with("snap."));
+    let snapshot = files(&site)
+        .into_keys()
+        .find(|name| name.starts_with("snap."));
     let snapshot = snapshot.expect("an import writes a snapshot");
     Ok(run(&[
         "dump",
@@ -187,10 +189,12 @@ async fn a_time_in_a_corrupt_part_of_the_log_is_rejected() {
     }
     assert_eq!(server.signal("-TERM"), Some(0));
     let from = format!("{}/data/gamekeeper", site.dir());
-    let log = files(&site).into_keys().rfind(|it| it.starts_with("log."));
+    let log = files(&site)
+        .into_keys()
+        .rfind(|name| name.starts_with("log."));
     let log = format!("{from}/{}", log.expect("there is a log"));
     let mut bytes = fs::read(&log).expect("reads");
-    let at = bytes.windows(10).position(|it| it == b"/n-corrupt");
+    let at = bytes.windows(10).position(|window| window == b"/n-corrupt");
     bytes[at.expect("is logged")..][..512].fill(0);
     fs::write(&log, bytes).expect("writes");
     let until = |point: &str| restore(&["--from", &from, "--until", point]);

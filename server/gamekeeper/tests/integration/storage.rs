@@ -25,7 +25,7 @@ fn flip(host: &Host) {
     for (path, mut bytes) in host.files() {
         if let Some(at) = bytes
             .windows(text.len())
-            .position(|it| it == text.as_bytes())
+            .position(|window| window == text.as_bytes())
         {
             bytes[at - 1] ^= 1;
             fs::write(path, bytes).expect("writes");
@@ -76,7 +76,10 @@ fn a_recovered_server_keeps_the_records_after_a_corrupt_one() {
     let kept = Path::new(kept.expect("names the directory"));
     for (path, bytes) in originals {
         let link = kept.join(path.file_name().expect("is a file"));
-        assert!(fs::read(link).is_ok_and(|it| it == bytes), "{path:?}");
+        assert!(
+            fs::read(link).is_ok_and(|linked| linked == bytes),
+            "{path:?}"
+        );
     }
 }
 
