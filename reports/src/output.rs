@@ -39,7 +39,10 @@ pub fn create_parents(path: &Path) -> io::Result<()> {
 }
 
 fn create_missing(dir: &Path) -> io::Result<()> {
-    let Some(parent) = dir.parent().filter(|_| !dir.is_dir()) else {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    let Some(parent) = dir.parent() else {
         return Ok(());
     };
     create_missing(parent)?;

@@ -267,7 +267,8 @@ pub fn recorded_start_time(dir: &Path, shard: (u64, u64), resume: bool) -> Optio
     let (own, shards) = shard;
     let read = |index| Results::open(&results_path(dir, (index, shards))).ok()?;
     match read(own) {
-        Some(results) => results.sweep.start_time.filter(|_| resume),
+        Some(results) if resume => results.sweep.start_time,
+        Some(_) => None,
         None => (0..shards).find_map(read)?.sweep.start_time,
     }
 }

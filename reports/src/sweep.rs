@@ -749,7 +749,11 @@ impl<'a> Versions<'a> {
     fn add_run(&mut self, sweep: &Sweep, run: &SweepRun, results: &'a Path) -> Result<(), Error> {
         for (name, hash) in &run.inputs {
             let key = InputName {
-                system: sweep.system.clone().filter(|_| !name.starts_with('/')),
+                system: if name.starts_with('/') {
+                    None
+                } else {
+                    sweep.system.clone()
+                },
                 name: name.clone(),
             };
             let (earlier, origin) = self.inputs.entry(key).or_insert((hash.clone(), results));
@@ -901,7 +905,9 @@ impl fmt::Display for Failure {
         for (fault, dir) in &self.kept_by_fault {
             write!(f, "\n           run directory {dir}: {fault}")?;
         }
-        if let Some(dir) = self.kept.first().filter(|_| self.kept_by_fault.is_empty()) {
+        if let Some(dir) = self.kept.first()
+            && self.kept_by_fault.is_empty()
+        {
             write!(f, "\n           run directory {dir}")?;
         }
         if let Some(advice) = &self.advice {

@@ -414,20 +414,14 @@ fn merged(all: Vec<TimelineEntry>) -> Vec<TimelineEntry> {
                 && (last.who, &last.text) == (entry.who, &entry.text)
                 && entry.time - last.time < SAME_NS
         };
-        match merged
-            .iter_mut()
-            .rev()
-            .take(LOOKED_AT)
-            .find(same)
-            .filter(|_| !entry.to.is_empty())
-        {
-            Some(last) => {
+        match merged.iter_mut().rev().take(LOOKED_AT).find(same) {
+            Some(last) if !entry.to.is_empty() => {
                 last.to.append(&mut entry.to);
                 last.to.sort_unstable();
                 last.evidence |= entry.evidence;
                 last.is_pinned |= entry.is_pinned;
             }
-            None => merged.push(entry),
+            _ => merged.push(entry),
         }
     }
     merged

@@ -48,12 +48,9 @@ fn decode(file: File) -> io::Result<BTreeMap<String, Vec<u8>>> {
     for entry in archive.entries()?.raw(true) {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let Some(name) = path
-            .strip_prefix(RUN)
-            .filter(|name| FILES.contains(name))
-            .filter(|_| entry.size() <= FILE_BYTES_MAX)
-        else {
-            return Err(io::Error::other(format!("unexpected entry `{path}`")));
+        let name = match path.strip_prefix(RUN) {
+            Some(name) if FILES.contains(&name) && entry.size() <= FILE_BYTES_MAX => name,
+            _ => return Err(io::Error::other(format!("unexpected entry `{path}`"))),
         };
         let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes)?;

@@ -342,9 +342,11 @@ impl Outcome {
 
     /// Returns the limits of the simulator that may have affected the verdict, one per line.
     pub fn caveats(&self) -> Vec<String> {
+        if self.verdict == Verdict::Valid {
+            return self.notes.clone();
+        }
         self.unimplemented
             .iter()
-            .filter(|_| self.verdict != Verdict::Valid)
             .map(|line| format!("not simulated, and rejected for {line}"))
             .chain(self.notes.iter().cloned())
             .collect()

@@ -272,8 +272,8 @@ impl Admin {
                 content_type: "text/html; charset=utf-8",
                 body: whole(links()),
             },
-            _ => match path.strip_prefix("/commands/").filter(|_| commands) {
-                Some(name) => {
+            _ => match path.strip_prefix("/commands/") {
+                Some(name) if commands => {
                     let action = "run this command, unless admin.serverAddress is set";
                     if offered == Commands::Public
                         && admin_commands::is_confidential(name)
@@ -283,7 +283,7 @@ impl Admin {
                     }
                     self.command(name.to_string()).await
                 }
-                None => text(StatusCode::NOT_FOUND, &format!("not found: {path}")),
+                _ => text(StatusCode::NOT_FOUND, &format!("not found: {path}")),
             },
         }
     }

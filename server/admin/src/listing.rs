@@ -224,7 +224,9 @@ fn session_watches(is_first_only: bool) -> impl Cursor {
         };
         path = Some(watch.id);
         conn.take_if(|_| is_first_only && watch.is_data);
-        let session = session.filter(|_| watch.is_data);
+        if !watch.is_data {
+            return Some(None);
+        }
         Some(session.map(|session| Row::of_session(session, watch.path.clone())))
     }
 }
@@ -234,7 +236,10 @@ fn path_watches() -> impl Cursor {
     move |server: &Server| {
         let watch = server.clients().watches().watch_after(last)?;
         last = Some((watch.id, watch.conn));
-        let conn = server.clients().conn(watch.conn).filter(|_| watch.is_data);
+        if !watch.is_data {
+            return Some(None);
+        }
+        let conn = server.clients().conn(watch.conn);
         Some(conn.map(|conn| Row {
             group: watch.id,
             heading: Cell::Path(watch.path.clone()),

@@ -65,7 +65,10 @@ pub fn pending_changes(server: &Server) -> Vec<String> {
     if server.is_serving() && server.awaits_admission() {
         pending.push(waits(me));
     }
-    let zab = server.zab().filter(|_| server.role().serves());
+    if !server.role().serves() {
+        return pending;
+    }
+    let zab = server.zab();
     let Some(configuration) = zab.and_then(|zab| zab.configuration()) else {
         return pending;
     };
@@ -110,8 +113,10 @@ pub fn node_count(server: &Server) -> usize {
 /// standalone.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
     let leads = matches!(server.reported_role(), Role::Leading { .. }) && !server.is_standalone();
-    let proposer = server.proposer().filter(|_| leads)?;
-    let sizes = proposer.proposal_bytes();
+    if !leads {
+        return None;
+    }
+    let sizes = server.proposer()?.proposal_bytes();
     Some(sizes.map_or([-1; 3], |sizes| sizes.map(|bytes| bytes as i64)))
 }
 

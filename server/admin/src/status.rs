@@ -179,14 +179,18 @@ impl Endpoint {
         Ok(Endpoint {
             host: ip.map_or("localhost".to_string(), |ip| ip.to_string()),
             port: cfg.client_addr.port(),
-            tls: tls.filter(|_| is_tls_only(cfg)).cloned(),
+            tls: if is_tls_only(cfg) { tls.cloned() } else { None },
             member_host: line.map_or("localhost", |line| &line.host).to_string(),
         })
     }
 
     /// A member, whose port defaults to that of this server.
     fn of(id: ServerId, member: &Member, cfg: &ZooCfg, tls: Option<&Arc<Tls>>) -> Endpoint {
-        let secure = secure_addr(cfg).filter(|_| tls.is_some());
+        let secure = if tls.is_some() {
+            secure_addr(cfg)
+        } else {
+            None
+        };
         let own = secure.unwrap_or(cfg.client_addr);
         let listed = [member]
             .into_iter()

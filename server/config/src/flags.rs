@@ -82,10 +82,10 @@ fn environment() -> Variables {
 /// The scripts that apply to a configuration directory, in the order in which they are sourced.
 fn scripts(dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_debian = dir.join(DEBIAN_SCRIPTS[0]).is_file();
-    DEBIAN_SCRIPTS
-        .into_iter()
-        .filter(move |_| is_debian)
-        .chain(SCRIPTS)
+    let debian_scripts: &[&str] = if is_debian { &DEBIAN_SCRIPTS } else { &[] };
+    debian_scripts
+        .iter()
+        .chain(&SCRIPTS)
         .map(|name| dir.join(name))
 }
 
@@ -197,9 +197,14 @@ pub(crate) fn setting(word: &str) -> Option<(String, Option<String>)> {
     }?;
     // Java's own properties accept `-Dkey==FILE`, which means that the file replaces the default
     // files. The second `=` is not part of the path.
-    let path = value.strip_prefix('=').filter(|_| key.starts_with("java."));
-    let value = Some(path.unwrap_or(value)).filter(|_| !word.contains(UNKNOWN));
-    Some((key.to_string(), value.map(str::to_string)))
+    let value = match value.strip_prefix('=') {
+        Some(path) if key.starts_with("java.") => path,
+        _ => value,
+    };
+    if word.contains(UNKNOWN) {
+        return Some((key.to_string(), None));
+    }
+    Some((key.to_string(), Some(value.to_string())))
 }
 
 #[cfg(test)]

@@ -284,10 +284,11 @@ impl ZooCfg {
             1 if standalone => standalone_id(&data_dir),
             _ => my_id(&data_dir, &servers)?,
         };
-        let only_line = servers
-            .values()
-            .next()
-            .filter(|_| standalone && servers.len() == 1);
+        let only_line = if standalone && servers.len() == 1 {
+            servers.values().next()
+        } else {
+            None
+        };
         let this_server = servers.get(&me).or(only_line);
         let mut timeout_ms = |key, ticks| {
             // −1 selects the default.
@@ -426,7 +427,11 @@ impl ZooCfg {
 
     /// The `server.N` line of a member. A standalone server has none.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
-        self.servers.get(&id).filter(|_| !self.is_standalone())
+        if self.is_standalone() {
+            None
+        } else {
+            self.servers.get(&id)
+        }
     }
 
     /// The host name in this server's own line, if it must resolve to this machine. An IP address

@@ -61,7 +61,8 @@ impl File<'_> {
         let path = path.to_string();
         let jaas = Jaas { path, text };
         let mut auth = PeerAuth::new(self.accepted_logins(&jaas)?, rand::random());
-        auth.login = Some(self.own_login(&jaas)?).filter(|_| authenticates);
+        let login = self.own_login(&jaas)?;
+        auth.login = if authenticates { Some(login) } else { None };
         auth.is_required = is_required;
         if !is_required {
             self.warn(

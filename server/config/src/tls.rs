@@ -172,7 +172,7 @@ impl File<'_> {
         }
         Ok(TlsFiles {
             keys,
-            trust: trust.filter(|_| verifies),
+            trust: if verifies { trust } else { None },
             peer,
             ..TlsFiles::default()
         })

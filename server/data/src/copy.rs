@@ -242,11 +242,10 @@ impl StoreDirs {
     fn check_space(&self, within: &Path) -> io::Result<()> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|found| found.dev());
         let is_shared = self.dirs().any(|dir| device(dir) == device(within));
-        let Some(volume) = File::open(within)
-            .and_then(|dir| volume_of(&dir))
-            .ok()
-            .filter(|_| is_shared)
-        else {
+        if !is_shared {
+            return Ok(());
+        }
+        let Ok(volume) = File::open(within).and_then(|dir| volume_of(&dir)) else {
             return Ok(());
         };
         let sizes: Vec<u64> = self

@@ -313,9 +313,9 @@ impl History {
                 continue;
             };
             let is_equal = state.has_digest(digest);
-            if let Some(zxid) = restart
-                .take()
-                .filter(|_| is_verified == Some(true) && !is_equal)
+            if let Some(zxid) = restart.take()
+                && is_verified == Some(true)
+                && !is_equal
             {
                 self.report_loss(anyhow!(
                     "ZooKeeper's digests stop matching the data, so transactions before zxid {zxid} are probably \

@@ -258,7 +258,11 @@ async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
             if from.is_none() {
                 takeover::check_flags(&cfg)?;
             }
-            let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
+            let own_logs = if from.is_none() {
+                cfg.log_dir.as_ref()
+            } else {
+                None
+            };
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
             let until = *until;

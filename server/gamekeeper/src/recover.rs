@@ -121,7 +121,10 @@ async fn survey(
     let host = host_config(cfg);
     let mut survey = Survey::new();
     while let Some((server, candidates)) = addresses.pop_first() {
-        for address in candidates.iter().filter(|_| server != cfg.me) {
+        if server == cfg.me {
+            continue;
+        }
+        for address in &candidates {
             if survey.get(&server).is_some_and(Result::is_ok) {
                 break;
             }

@@ -110,8 +110,10 @@ pub(crate) struct EncryptedData<'a> {
 
 impl EncryptedData<'_> {
     pub(crate) fn decrypt(&self, key: &Key, usage: Usage) -> Option<Vec<u8>> {
-        let plain = key.decrypt(usage, self.cipher.as_bytes());
-        plain.filter(|_| self.kind == key.kind() as i32)
+        if self.kind != key.kind() as i32 {
+            return None;
+        }
+        key.decrypt(usage, self.cipher.as_bytes())
     }
 }
 

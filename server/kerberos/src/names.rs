@@ -89,7 +89,9 @@ impl Mapping {
         let Some(mut id) = short.filter(|short| !short.contains(['/', '@'])) else {
             return principal.to_string();
         };
-        if let Some(host) = principal.host.as_ref().filter(|_| !self.removes_host) {
+        if let Some(host) = &principal.host
+            && !self.removes_host
+        {
             id = format!("{id}/{host}");
         }
         if !self.removes_realm {

@@ -161,7 +161,10 @@ fn check_membership(cfg: &ZooCfg) -> anyhow::Result<()> {
             epoch.display()
         );
     }
-    let Some(path) = cfg.path.as_ref().filter(|_| cfg.may_reconfigure) else {
+    if !cfg.may_reconfigure {
+        return Ok(());
+    }
+    let Some(path) = &cfg.path else {
         return Ok(());
     };
     let next = PathBuf::from(format!("{}.dynamic.next", path.display()));
@@ -217,10 +220,10 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
 /// Returns the origin of the manual import if that import is *behind*: it may lack writes that the
 /// local ZooKeeper server has acknowledged, for example because it came from a lagging server.
 fn origin_if_behind(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
-    let Some(origin) = origin::read(cfg)?.filter(|_| crate::has_data(cfg)) else {
+    let Some(origin) = origin::read(cfg)? else {
         return Ok(None);
     };
-    if is_after_takeover(cfg, &origin)? {
+    if !crate::has_data(cfg) || is_after_takeover(cfg, &origin)? {
         return Ok(None);
     }
     let is_behind = if apache::has_log(cfg)? {
