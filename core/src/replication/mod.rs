@@ -18,8 +18,8 @@ use crate::base::{
 use crate::committed_log::{Command, Entry, Lineage, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::members::Members;
 use crate::replication::log::{
-    EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreError,
-    StoreEvent, StoreOut,
+    EpochRecord, InstallError, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig,
+    StoreError, StoreEvent, StoreOut,
 };
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{Boot, StatusCache, Zab, ZabConfig, ZabInput, ZabOutput};
@@ -515,7 +515,7 @@ impl Replication {
             }
             (None, Err(_)) => {
                 self.store_command(StoreCommand::InstallAbort);
-                let reason = Probe::SnapshotNotLoaded;
+                let reason = InstallError::NotLoaded;
                 self.step(now, ZabInput::Log(LogEvent::InstallFailed { reason }));
             }
         }

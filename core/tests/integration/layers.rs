@@ -25,3 +25,21 @@ fn modules_of_the_log_import_only_those_above_them_in_its_table() {
         .collect();
     assert_eq!(unlisted, ["(parent)", "tests"]);
 }
+
+/// In particular, `liveness` cannot reach `epochs` or `history`.
+#[test]
+fn modules_of_zab_import_only_those_before_them_in_its_table() {
+    let table: Vec<&str> = include_str!("../../src/replication/zab/mod.rs")
+        .lines()
+        .filter_map(|line| line.strip_prefix("//! | `")?.split("` |").next())
+        .flat_map(|row| row.split("`, `"))
+        .collect();
+    let imports = Crate::read("core").imports_in(&["replication", "zab"]);
+    imports.assert_layers(&table);
+    imports.assert_layers(&["liveness", "history", "epochs"]);
+    let unlisted: Vec<&str> = imports
+        .modules()
+        .filter(|module| !table.contains(module))
+        .collect();
+    assert_eq!(unlisted, ["(parent)", "tests"]);
+}

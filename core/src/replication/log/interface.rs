@@ -120,12 +120,19 @@ pub enum LogEvent {
     Installed { zxid: Zxid },
     /// A snapshot from the leader could not be installed. The log and the snapshots are unchanged,
     /// and entries appended after the install command are dropped.
-    InstallFailed { reason: Probe },
+    InstallFailed { reason: InstallError },
     /// This record is durable in both files.
     EpochsDurable(EpochRecord),
     /// The disk is full (true) or has space again (false). Appends that are not durable yet are
     /// retried at the store's deadline.
     Full(bool),
+}
+
+/// Why a snapshot from the leader was not installed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InstallError {
+    NotWritten,
+    NotLoaded,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

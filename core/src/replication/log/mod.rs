@@ -65,8 +65,8 @@ mod tests;
 pub use format_check::{HEADERS_BYTES_MAX, check_format};
 pub use inspect::{FileContent, read_epochs, read_file};
 pub use interface::{
-    EpochRecord, LogCommand, LogEvent, Recovered, StoreCommand, StoreConfig, StoreError,
-    StoreEvent, StoreOut,
+    EpochRecord, InstallError, LogCommand, LogEvent, Recovered, StoreCommand, StoreConfig,
+    StoreError, StoreEvent, StoreOut,
 };
 pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;

@@ -42,7 +42,7 @@
 //!
 //! # Modules
 //!
-//! Each row imports only from itself and from the rows above it.
+//! Each module imports only those before it.
 //!
 //! | modules | content |
 //! |---|---|
