@@ -266,10 +266,6 @@ fn explain_fault(effects: &mut Vec<TimelineEntry>, time: u64, hit: Actor, inject
         effects.len() - 1
     });
     let effect = &mut effects[first];
-    if injection.kind == "client-action" {
-        // It is planned and drawn like a fault, but it is ordinary use.
-        effect.text = effect.text.trim_start_matches("fault: ").to_owned();
-    }
     if !injection.cause.is_empty() {
         effect.text += &format!(" ({})", injection.cause);
         effect.kind = EntryKind::Rare;

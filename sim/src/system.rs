@@ -203,7 +203,7 @@ impl System for Gamekeeper {
     }
 
     fn supports(&self, kind: FaultKind) -> bool {
-        !kind.is_custom() || matches!(kind, FaultKind::IoError | FaultKind::ClientAction)
+        !kind.is_custom() || kind == FaultKind::IoError
     }
 
     fn event_kinds(&self) -> Vec<String> {

@@ -263,8 +263,6 @@ impl<S: System> Shrinker<'_, S> {
     /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
     pub(crate) fn drop_faults(&mut self) {
         self.drop_unfired();
-        // These are often half of a plan, and most failures need none.
-        self.try_with(|s| s.plan.retain(|planned| !planned.fault.is_client_action()));
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
             let mut at = 0;

@@ -21,7 +21,6 @@ use gamekeeper_checker::{
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Evaluations, Evidence, Outcome, Symptom, Verdict};
 use gamekeeper_runner::Explanation;
-use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_workload::ProtocolError;
 use std::collections::BTreeSet;
 
@@ -32,7 +31,7 @@ pub fn verdict_of(
     protocol_error: Option<&ProtocolError>,
     outcome: &mut Outcome,
 ) -> Verdict {
-    let is_plan_missed = has_missed_plan(pipeline.model().scenario(), outcome);
+    let planned = planned_faults(pipeline.model().scenario());
     let end_ns = outcome.virtual_ns;
     // Returns the verdict if an invariant is violated, by this fact or before it.
     let mut report = |fact: Fact<'_>| {
@@ -56,28 +55,21 @@ pub fn verdict_of(
         CheckerVerdict::Unknown(why) => Verdict::Unknown { why },
         CheckerVerdict::Valid(_) | CheckerVerdict::Malformed { .. } => {
             report(Fact::HistoryAccepted);
-            vacuous(is_plan_missed, outcome)
+            vacuous(planned, outcome)
                 .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() })
         }
     };
     report(Fact::ClientsReported(protocol_error)).unwrap_or(otherwise)
 }
 
-/// True if the plan has faults and none was injected. Client actions count only in a plan that has
-/// nothing else, so that they do not stand in for a fault.
-fn has_missed_plan(scenario: &Scenario, outcome: &Outcome) -> bool {
+fn planned_faults(scenario: &Scenario) -> usize {
     // A trigger may miss an operator's action, and the action is still tested.
     let is_operated = !scenario.settings.operator.plan.is_empty();
-    let (actions, faults): (Vec<_>, Vec<_>) = scenario
+    scenario
         .plan
         .iter()
         .filter(|planned| planned.trigger.is_none() || !is_operated)
-        .partition(|planned| planned.fault.is_client_action());
-    if faults.is_empty() {
-        return !actions.is_empty() && outcome.faults.is_empty();
-    }
-    let action = FaultKind::ClientAction.to_string();
-    outcome.faults.keys().all(|kind| *kind == action)
+        .count()
 }
 
 fn add_checker_evaluations(outcome: &mut Outcome, checked: &CheckerVerdict) {
@@ -212,14 +204,14 @@ fn not_converged(records: &[Evidence]) -> Verdict {
 }
 
 /// If the run tested nothing, returns the reason.
-fn vacuous(is_plan_missed: bool, outcome: &Outcome) -> Option<&'static str> {
+fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     if outcome.elections == 0 {
         Some("no leader was elected")
     } else if outcome.commits == 0 {
         Some("nothing was committed")
     } else if outcome.ops.ok == 0 {
         Some("no operation succeeded")
-    } else if is_plan_missed {
+    } else if planned > 0 && outcome.faults.is_empty() {
         Some("no planned fault was injected")
     } else {
         None
@@ -297,14 +289,13 @@ mod tests {
     #[test]
     fn run_that_tested_nothing_is_vacuous() {
         let mut outcome = Outcome::new(1);
-        assert_eq!(vacuous(true, &outcome), Some("no leader was elected"));
+        assert_eq!(vacuous(1, &outcome), Some("no leader was elected"));
         outcome.elections = 1;
         outcome.commits = 5;
         outcome.ops.ok = 5;
-        assert_eq!(
-            vacuous(true, &outcome),
-            Some("no planned fault was injected")
-        );
-        assert_eq!(vacuous(false, &outcome), None);
+        assert_eq!(vacuous(1, &outcome), Some("no planned fault was injected"));
+        assert_eq!(vacuous(0, &outcome), None, "no fault was planned");
+        outcome.faults.insert("kill".into(), 1);
+        assert_eq!(vacuous(1, &outcome), None);
     }
 }

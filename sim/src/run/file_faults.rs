@@ -1,6 +1,5 @@
 //! Corrupts a server's log, snapshots and epoch records, and arms its crash points.
 
-use super::client_actions;
 use super::crash_points::ProcessSignals;
 use super::stream::Stream;
 use crate::model::observation::Fact;
@@ -11,7 +10,6 @@ use gamekeeper_core::replication::log::read_epochs;
 use gamekeeper_io::simulated::SECTOR_BYTES;
 use gamekeeper_runner::nemesis::{Corruption, ServerFaults};
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_workload::{ActionSender, ClientAction};
 use gamekeeper_world::{CorruptionPattern, DiskControl};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,16 +22,14 @@ const EPOCH_COPIES: [&str; 2] = ["epoch.a", "epoch.b"];
 
 pub struct FileFaults {
     stream: Stream,
-    clients: ActionSender,
     signals: Vec<ProcessSignals>,
     corruption_sites: BTreeMap<u16, Vec<CorruptionSite>>,
 }
 
 impl FileFaults {
-    pub fn new(stream: Stream, clients: ActionSender, signals: Vec<ProcessSignals>) -> FileFaults {
+    pub fn new(stream: Stream, signals: Vec<ProcessSignals>) -> FileFaults {
         FileFaults {
             stream,
-            clients,
             signals,
             corruption_sites: BTreeMap::new(),
         }
@@ -206,14 +202,6 @@ impl ServerFaults for FileFaults {
                 unreachable!("{corruption:?} affects the whole disk")
             }
         }
-    }
-
-    fn start_client_action(&mut self, server: u16, action: &str, random: u64) -> bool {
-        let action = ClientAction::from_name(action).expect("the scenario has been validated");
-        let model = self.stream.model();
-        let server = model.server(ServerId(server));
-        server.role().is_some()
-            && client_actions::start(action, &server.process.connections, &self.clients, random)
     }
 
     fn terminate(&mut self, server: u16) -> bool {

@@ -28,7 +28,7 @@ use gamekeeper_reports::rundir::PlanWaits;
 use gamekeeper_runner::Keep;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::{HostConfig, serve};
-use gamekeeper_workload::{ActionSender, ClientTask, Recorder, Stats, Stop, client_stream};
+use gamekeeper_workload::{ClientTask, Recorder, Stats, Stop, client_stream};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{DiskImage, HostId, SimRuntime, World, lock};
 use std::collections::BTreeSet;
@@ -75,7 +75,6 @@ pub struct WorldBuilder {
     pub commands: Commands,
     pub triggers: TriggerEvents,
     pub waits: Arc<Mutex<PlanWaits>>,
-    pub actions: ActionSender,
     pub recorder: Recorder,
     message_counts: MessageCounts,
 }
@@ -104,7 +103,6 @@ impl WorldBuilder {
             stream: Stream::new(pipeline, world.clone(), commands.clone()),
             triggers: TriggerEvents::new(&scenario, commands.clone()),
             waits: Arc::default(),
-            actions: ActionSender::default(),
             world,
             scenario,
             commands,
@@ -283,7 +281,6 @@ impl WorldBuilder {
             let number = number as u32;
             let recorder = self.recorder.with_address(config::client_ip(number));
             let stop = stop.clone();
-            let actions = self.actions.clone();
             let results = results.clone();
             let client_main = client_main.start.clone();
             let boot = move |runtime: SimRuntime| {
@@ -295,7 +292,6 @@ impl WorldBuilder {
                     rng: client_stream(client.key, client.index),
                     recorder: recorder.clone(),
                     stop: stop.clone(),
-                    actions: actions.clone(),
                 });
                 let results = results.clone();
                 async move {

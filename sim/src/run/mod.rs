@@ -6,14 +6,13 @@
 //! | `execute`, `evaluate` | a run in the simulated world, and its result |
 //! | `conductor` | drives the phases: warm-up, faults, recovery and final reads |
 //! | `operator`, `file_faults`, `divergence` | what the operator and the nemesis do to the servers |
-//! | `trigger_events`, `client_actions` | the events for which a plan can wait, and what it makes clients do |
+//! | `trigger_events` | the events for which a plan can wait |
 //! | `hosts` | the processes of servers and clients |
 //! | `sim_machine`, `server_monitor`, `sockets`, `idle` | report what one server does |
 //! | `cpu`, `crash_points` | slow a server down, and stop it between two outputs |
 //! | `stream` | carries the observations to the model and the checks |
 //! | `commands` | carries signals to the conductor, and requests to a process |
 
-mod client_actions;
 mod commands;
 mod conductor;
 mod cpu;

@@ -7,7 +7,6 @@ use super::targets::{LOG_PREFIX, SNAPSHOT_PREFIX};
 use gamekeeper_core::base::Probe;
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_runner::plan::DiskOperation;
-use gamekeeper_workload::actions::request_types;
 use std::fmt;
 use strum::VariantArray;
 
@@ -171,6 +170,15 @@ impl EventKind {
     pub fn names() -> Vec<String> {
         EventKind::all().iter().map(EventKind::to_string).collect()
     }
+}
+
+/// The types of the frames that clients send. `CreateSession` stands for the handshake.
+fn request_types() -> impl Iterator<Item = OpCode> {
+    use OpCode::{Check, DeleteContainer, Error, Notification};
+    OpCode::ALL
+        .iter()
+        .copied()
+        .filter(|op| ![Notification, Check, DeleteContainer, Error].contains(op))
 }
 
 impl fmt::Display for EventKind {

@@ -4,7 +4,6 @@ use super::types::Scenario;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::{Fault, Target};
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
-use gamekeeper_workload::ClientAction;
 
 /// The largest initial epoch. It leaves enough epochs for a run before zxids become negative.
 pub(super) const EPOCH_MAX: u64 = 0x7fff_f000;
@@ -158,18 +157,6 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
         }
     }
     for (index, planned) in scenario.plan.iter().enumerate() {
-        if let Fault::ClientAction { action, .. } = &planned.fault
-            && ClientAction::from_name(action).is_none()
-        {
-            let names: Vec<_> = ClientAction::all()
-                .iter()
-                .map(ToString::to_string)
-                .collect();
-            problems.add(
-                format!("plan[{index}].fault.action"),
-                format!("must be one of `{}`, not `{action}`", names.join("`, `")),
-            );
-        }
         if let Fault::IoError { file, .. } = &planned.fault
             && !FILE_PREFIXES
                 .iter()

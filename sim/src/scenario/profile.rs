@@ -832,10 +832,6 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         plan.extend(generate_lasting_condition(scenario));
     }
     plan.extend(super::triggers::generate(scenario, usual.phases.faults_ms));
-    plan.extend(super::triggers::generate_client_actions(
-        scenario,
-        usual.phases.faults_ms,
-    ));
     plan.retain(|planned| planned.at_ms + planned.delay_ms() < faults_ms);
     plan.sort_by_key(|planned| planned.at_ms);
     plan

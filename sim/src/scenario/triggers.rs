@@ -1,4 +1,4 @@
-//! Generates the faults and the client actions that begin at an event.
+//! Generates the faults that begin at an event.
 //!
 //! Bugs live in phases that last milliseconds, which a fault at a random time nearly always misses.
 //! Every kind of event therefore gets the same number of triggers, however often it occurs.
@@ -12,16 +12,11 @@ use gamekeeper_runner::plan::{
     Direction, DiskOperation, Fault, KillMode, Party, PlannedFault, Target, Trigger,
 };
 use gamekeeper_runner::scenario::INTENSITY_NORMAL;
-use gamekeeper_workload::ClientAction;
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// The probability that a kind of event gets a trigger for its first occurrence, in thousandths. A
 /// storm has one of these. More would keep the ensemble down, so that fewer events occur.
 const FIRST_OCCURRENCE_PERMILLE: [u64; 3] = [130, 260, 520];
-/// The same for client actions, which leave the ensemble up.
-const ACTION_PERMILLE: [u64; 3] = [200, 600, 1500];
-/// Share of the client actions that go to the peer instead of the server of the event.
-const ACTION_PEER_PERMILLE: u64 = 400;
 /// The last occurrence that gets a trigger. The probability for the n-th falls with n².
 const NTH_MAX: u64 = 8;
 /// Share of the faults that hit the peer instead of the server of the event.
@@ -46,7 +41,9 @@ pub(super) fn generate(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> 
         return plan;
     }
     let mut rng = fork(scenario.seed, "triggers");
-    let mut permille = scale(rng.pick(&FIRST_OCCURRENCE_PERMILLE), scenario, usual_ms);
+    let mut permille = rng.pick(&FIRST_OCCURRENCE_PERMILLE);
+    permille = permille * u64::from(scenario.intensity_permille) / u64::from(INTENSITY_NORMAL);
+    permille = permille * usual_ms.min(STORM_MS) / STORM_MS;
     if settings.has_long_fault() {
         permille /= 4;
     }
@@ -66,62 +63,6 @@ pub(super) fn generate(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> 
         }
     }
     plan
-}
-
-/// Generates the client actions of a storm. Each type of request is equally likely at each kind of
-/// event, so that rare requests meet rare phases.
-pub(super) fn generate_client_actions(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> {
-    let mut plan = Vec::new();
-    if scenario.settings.has(Feature::Idle) {
-        return plan;
-    }
-    let mut rng = fork(scenario.seed, "client actions");
-    let permille = scale(rng.pick(&ACTION_PERMILLE), scenario, usual_ms);
-    let weights = [8, rng.pick(&[1, 4]), rng.pick(&[1, 2])];
-    let bursts = ClientAction::bursts();
-    for kind in EventKind::all() {
-        let rng = &mut fork(scenario.seed, &format!("client action {kind}"));
-        for nth in 1..=NTH_MAX {
-            if rng.below(1000 * nth * nth) >= permille {
-                continue;
-            }
-            let actions = [
-                rng.pick(&bursts),
-                ClientAction::Disconnect,
-                ClientAction::CloseSession,
-            ];
-            // A server that is not serving has no clients, but its peer may have some.
-            let party = if rng.chance(ACTION_PEER_PERMILLE) {
-                Party::Peer
-            } else {
-                Party::Server
-            };
-            let action = Fault::ClientAction {
-                target: Target::Event(party),
-                action: actions[rng.weighted(&weights)].to_string(),
-            };
-            let at_ms = sample_armed_ms(scenario.phases.faults_ms, rng);
-            // The request's way to the server is delay enough.
-            let trigger = Trigger {
-                nth,
-                ..Trigger::on(kind)
-            };
-            plan.push(PlannedFault::new(at_ms, 0, action).with_trigger(trigger));
-        }
-    }
-    plan
-}
-
-/// Adapts the probability of a trigger to the intensity and the length of a storm.
-fn scale(permille: u64, scenario: &Scenario, usual_ms: u64) -> u64 {
-    let permille = permille * u64::from(scenario.intensity_permille) / u64::from(INTENSITY_NORMAL);
-    permille * usual_ms.min(STORM_MS) / STORM_MS
-}
-
-/// Chooses when a trigger is armed. Early times are more likely, because a rare event may occur only
-/// once. If all triggers were armed at the start, those of the common events would fire together.
-fn sample_armed_ms(faults_ms: u64, rng: &mut RandomStream) -> u64 {
-    rng.below(faults_ms).min(rng.below(faults_ms))
 }
 
 /// Isolates the leader in the middle of some of the operator's reconfigurations, before its peers
@@ -195,7 +136,12 @@ struct Generator {
 
 impl Generator {
     fn planned(&mut self, kind: EventKind, nth: u64) -> PlannedFault {
-        let at_ms = sample_armed_ms(self.faults_ms, &mut self.rng);
+        // Early times are more likely, because a rare event may occur only once. If all triggers were
+        // armed at the start, those of the common events would fire together.
+        let at_ms = self
+            .rng
+            .below(self.faults_ms)
+            .min(self.rng.below(self.faults_ms));
         let fault = self.fault(kind);
         let for_ms = match fault {
             Fault::BreakConnections { .. } | Fault::HalfOpen { .. } => 0,

@@ -87,20 +87,17 @@ fn storms_give_every_kind_of_event_a_similar_number_of_triggers() {
 }
 
 #[test]
-fn client_performs_every_action_and_its_requests_are_events() {
-    // The client has no session when the second action begins, and its workload has no `multi`.
-    let mut scenario = restart_with(
-        r#"{ at_ms = 3000, fault = { kind = "client-action", target = "server 3", action = "close session" } },
-           { at_ms = 3000, fault = { kind = "client-action", target = "server 3", action = "send Multi" } },
-           { at_ms = 3000, trigger = { event = "request Multi" }, fault = { kind = "client-action", target = "event server", action = "disconnect" } }"#,
+fn request_of_a_client_fires_only_the_triggers_for_its_type() {
+    // The workload has no `multi`.
+    let scenario = restart_with(
+        r#"{ at_ms = 0, trigger = { event = "request SetData" }, fault = { kind = "break-connections", target = "event server" } },
+           { at_ms = 0, trigger = { event = "request Multi" }, fault = { kind = "break-connections", target = "event server" } }"#,
     );
-    scenario.settings.workloads[0].servers = vec![3];
     let outcome = Gamekeeper::default().run(&scenario, Keep::Outcome).outcome;
     assert_eq!(outcome.verdict.name(), "valid");
-    assert_eq!(outcome.faults["client-action"], 3);
-    for event in ["request CloseSession", "request Multi", "request Reconnect"] {
-        assert!(outcome.event_counts.contains_key(event), "{event}");
-    }
+    assert_eq!(outcome.event_counts["request SetData"].disturbed, 1);
+    assert_eq!(outcome.faults["break-connections"], 1);
+    assert!(outcome.event_counts.contains_key("request Reconnect"));
 }
 
 #[test]

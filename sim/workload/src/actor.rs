@@ -7,10 +7,8 @@
 //!
 //! All random choices come from the actor's own stream.
 
-use crate::actions::{ActionReceiver, ClientAction};
-use crate::application::{Application, Interest};
+use crate::application::Application;
 use crate::chroot::Chroot;
-use crate::kinds::swarm::send_burst;
 use crate::recorder::Recorder;
 use crate::requests::{self, Mode};
 use crate::run::ClientTask;
@@ -22,13 +20,12 @@ use gamekeeper_client::{
 };
 use gamekeeper_protocol::ids::SessionId;
 use gamekeeper_protocol::{ErrorCode, FRAME_BYTES_MAX, Request, WriteRequest};
-use gamekeeper_runtime::{Either, Runtime, race};
+use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 use std::net::SocketAddr;
 use std::ops::AddAssign;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -109,10 +106,6 @@ pub(crate) struct Actor<R: Runtime> {
     pub(crate) servers: Vec<Server>,
     pub(crate) recorder: Recorder,
     stop: Stop,
-    actions: ActionReceiver,
-    /// The actions that wait for a connection.
-    deferred_actions: Vec<ClientAction>,
-    pub(crate) has_sent_burst: bool,
     session: Option<(Client, Events)>,
     /// The history process of the first session.
     first_process: Option<u32>,
@@ -127,11 +120,6 @@ impl<R: Runtime> Actor<R> {
     pub(crate) fn new(task: ClientTask<R>) -> Actor<R> {
         Actor {
             time_limit: TimeLimit::new(task.rt.clone()),
-            actions: task
-                .actions
-                .subscribe(task.recorder.address, task.spec.kind),
-            deferred_actions: Vec::new(),
-            has_sent_burst: false,
             rt: task.rt,
             spec: task.spec,
             rng: task.rng,
@@ -179,7 +167,7 @@ impl<R: Runtime> Actor<R> {
 
     /// Like [`Actor::think`], with a pause that the caller chooses.
     pub(crate) async fn think_for(&mut self, pause: Duration) {
-        self.idle_for(pause).await;
+        self.rt.sleep_until(self.rt.now().mono + pause).await;
         self.roam().await;
     }
 
@@ -187,39 +175,9 @@ impl<R: Runtime> Actor<R> {
     pub(crate) async fn roam(&mut self) {
         let roams =
             self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
-        if roams {
-            self.switch_server().await;
-        }
-    }
-
-    /// Pauses, and performs the plan's actions meanwhile.
-    pub(crate) async fn idle_for(&mut self, pause: Duration) {
-        let until = self.rt.now().mono + pause;
-        for action in std::mem::take(&mut self.deferred_actions) {
-            self.perform(action).await;
-        }
-        while let Either::Second(action) =
-            race(self.rt.sleep_until(until), self.actions.next()).await
-        {
-            self.perform(action).await;
-        }
-    }
-
-    async fn perform(&mut self, action: ClientAction) {
-        if self.session_id().is_none() {
-            self.deferred_actions.push(action);
-            return;
-        }
-        match action {
-            ClientAction::Burst(op) => send_burst(self, op).await,
-            ClientAction::Disconnect => self.switch_server().await,
-            ClientAction::CloseSession => self.close().await,
-        }
-    }
-
-    async fn switch_server(&mut self) {
-        if let Some((client, _)) = &self.session {
-            // If the session has ended, the actor opens a new one for its next request.
+        if roams && let Some((client, _)) = &self.session {
+            // Ignore the error: if the session has ended, the actor opens a new one for its next
+            // request.
             let _over = client.switch_server().await;
         }
     }
@@ -275,18 +233,13 @@ impl<R: Runtime> Actor<R> {
         matches!(state, State::Connected { .. }).then_some(client)
     }
 
-    async fn send(
-        &mut self,
-        client: &Client,
-        request: Request,
-        interest: Interest,
-    ) -> Result<InFlight, ClientError> {
+    async fn send(&mut self, client: &Client, request: Request) -> Result<InFlight, ClientError> {
         let request = self.root.outward(request);
         // Every value fits a frame, but several may not. The library must not send such a request.
         let is_too_large = matches!(request, Request::Write(WriteRequest::Multi(_)))
             && request.frame(0).len() > FRAME_BYTES_MAX;
         if !is_too_large {
-            self.application.record_request(request.clone(), interest);
+            self.application.record_request(request.clone());
         }
         client.send(request).await
     }
@@ -366,7 +319,7 @@ impl<R: Runtime> Actor<R> {
         };
         let mut flights = Vec::new();
         for request in requests {
-            if let Ok(flight) = self.send(&client, request, Interest::Awaited).await {
+            if let Ok(flight) = self.send(&client, request).await {
                 flights.push(flight);
             }
         }
@@ -460,7 +413,7 @@ impl<R: Runtime> Actor<R> {
             if !waits && self.ops.is_multiple_of(WATCHED_EVERY) {
                 requests::set_watch(&mut request);
             }
-            match self.send(&client, request, Interest::Awaited).await {
+            match self.send(&client, request).await {
                 Ok(flight) => flights.push(flight),
                 Err(_) => break,
             }
@@ -469,32 +422,13 @@ impl<R: Runtime> Actor<R> {
         flights
     }
 
-    /// Sends requests on the current session, `gap` apart. Only the history records their outcomes.
-    pub(crate) async fn send_and_forget(&mut self, requests: Vec<Request>, gap: Duration) {
-        let Some((client, _)) = &self.session else {
-            return;
-        };
-        let client = client.clone();
-        for request in requests {
-            if self
-                .send(&client, request, Interest::Discarded)
-                .await
-                .is_err()
-            {
-                return;
-            }
-            if !gap.is_zero() {
-                self.rt.sleep_until(self.rt.now().mono + gap).await;
-            }
-        }
-    }
-
     /// Waits for the outcomes in order. If one times out, abandons the session and omits the rest.
     pub(crate) async fn await_outcomes(&mut self, flights: Vec<InFlight>) -> Vec<Outcome> {
         let mut outcomes = Vec::with_capacity(flights.len());
         let mut waiting = flights.len() as u64;
         for flight in flights {
-            let Some(outcome) = self.await_outcome(flight).await else {
+            let request_timeout = self.request_timeout_ms();
+            let Some(outcome) = self.time_limit.run(request_timeout, flight.outcome()).await else {
                 tracing::warn!(kind = ?self.spec.kind, index = self.index, "request timed out; abandoning the session");
                 self.stats.timed_out += 1;
                 self.stats.unknown += waiting;
@@ -507,19 +441,6 @@ impl<R: Runtime> Actor<R> {
             outcomes.push(outcome.map(inward));
         }
         outcomes
-    }
-
-    /// Waits for an outcome, and performs the plan's actions meanwhile. Returns `None` on a timeout.
-    async fn await_outcome(&mut self, flight: InFlight) -> Option<Outcome> {
-        let request_timeout = self.request_timeout_ms();
-        let mut outcome = pin!(flight.outcome());
-        loop {
-            let next = race(outcome.as_mut(), self.actions.next());
-            match self.time_limit.run(request_timeout, next).await? {
-                Either::First(outcome) => return Some(outcome),
-                Either::Second(action) => self.perform(action).await,
-            }
-        }
     }
 
     /// True if the current session has added this digest credential.

@@ -18,20 +18,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Application(Arc<Mutex<Submitted>>);
 
-/// What the application does with the outcome of a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Interest {
-    Awaited,
-    Discarded,
-}
-
 #[derive(Debug, Default)]
 struct Submitted {
     /// Requests that were submitted but not sent yet.
     requests: VecDeque<Request>,
-    /// One entry for each request that has no outcome yet, whether or not it was sent.
-    interests: VecDeque<Interest>,
-    /// The zxids of successful responses that the application awaits and has not received yet.
+    /// The zxids of successful responses that the application has not received yet.
     replies: VecDeque<Zxid>,
     /// The session timeout that the application requested, in ms.
     timeout_ms: u64,
@@ -54,11 +45,10 @@ impl Application {
     }
 
     /// Records that the application has submitted a request to the library.
-    pub(crate) fn record_request(&self, request: Request, interest: Interest) {
+    pub(crate) fn record_request(&self, request: Request) {
         let mut state = self.lock();
         let credentials = state.credentials.len();
         state.requests.push_back(request);
-        state.interests.push_back(interest);
         state.credentials_needed.push_back(credentials);
     }
 
@@ -126,16 +116,11 @@ impl Application {
     pub(crate) fn record_not_sent(&self) {
         let mut state = self.lock();
         state.requests.pop_front();
-        state.interests.pop_front();
         state.credentials_needed.pop_front();
     }
 
-    /// Records the outcome of the oldest request in flight, with its zxid if it has succeeded.
-    pub(crate) fn record_outcome(&self, success: Option<Zxid>) {
-        let mut state = self.lock();
-        if state.interests.pop_front() == Some(Interest::Awaited) {
-            state.replies.extend(success);
-        }
+    pub(crate) fn record_response(&self, zxid: Zxid) {
+        self.lock().replies.push_back(zxid);
     }
 
     /// Records that the library has returned a successful response to the application.
@@ -266,13 +251,13 @@ mod tests {
     fn duplicated_reordered_and_dropped_requests_are_detected() {
         let [a, b] = ["/a", "/b"].map(|path| Request::get_data(path, false));
         let application = Application::default();
-        application.record_request(a.clone(), Interest::Awaited);
-        application.record_request(b.clone(), Interest::Awaited);
+        application.record_request(a.clone());
+        application.record_request(b.clone());
         assert!(application.check_sent(&b).is_err(), "too early");
         assert!(application.check_sent(&b).is_ok());
         assert!(application.check_sent(&b).is_err(), "twice");
-        application.record_outcome(Some(Zxid(1)));
-        application.record_outcome(Some(Zxid(2)));
+        application.record_response(Zxid(1));
+        application.record_response(Zxid(2));
         assert!(application.check_returned(Zxid(2)).is_err());
     }
 

@@ -8,7 +8,6 @@
 //! |---|---|
 //! | [`spec`] | the specification of a workload |
 //! | [`mod@run`] | runs the clients of a workload |
-//! | [`actions`] | what a plan can make a running client do |
 //! | `actor` | one client |
 //! | `application` | checks the client library against what the application submitted |
 //! | `time_limit` | timeouts for a client's waits |
@@ -18,7 +17,6 @@
 //! | [`convert`] | from the client's types to the checker's |
 //! | [`final_reads`](mod@final_reads) | reads all data from all servers at the end |
 
-pub mod actions;
 mod actor;
 mod application;
 pub mod chroot;
@@ -31,7 +29,6 @@ pub mod run;
 pub mod spec;
 mod time_limit;
 
-pub use actions::{ActionSender, ClientAction};
 pub use actor::{Server, Stats, Stop};
 pub use chroot::Chroot;
 pub use final_reads::{FinalReads, final_reads, final_reads_below};

@@ -528,9 +528,10 @@ impl SessionRecorder {
         self.closed |= is_close && result.is_ok();
         self.watches.completed(request, result);
         if let Some(application) = &self.application
+            && result.is_ok()
             && !is_close
         {
-            application.record_outcome(result.is_ok().then_some(zxid));
+            application.record_response(zxid);
         }
         let results = convert::results(request, result);
         let zxid = zxid.to_wire();
@@ -655,9 +656,6 @@ impl Tap for SessionRecorder {
                 self.completed((*xid, *zxid), request, result);
             }
             Output::Lost { xid, .. } => {
-                if let Some(application) = &self.application {
-                    application.record_outcome(None);
-                }
                 self.pending_requests.pop_front();
                 self.publish_oldest();
                 for xid in self.xids_of(*xid) {

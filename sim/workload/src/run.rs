@@ -1,6 +1,5 @@
 //! Runs the clients of a workload.
 
-use crate::actions::ActionSender;
 use crate::actor::{Actor, Server, Stats, Stop};
 use crate::chroot::Chroot;
 use crate::kinds;
@@ -25,8 +24,6 @@ pub struct ClientTask<R> {
     pub rng: ChaCha8Rng,
     pub recorder: Recorder,
     pub stop: Stop,
-    /// The source of the plan's client actions. Only the built-in workloads perform them.
-    pub actions: ActionSender,
 }
 
 impl<R: Runtime> ClientTask<R> {
@@ -96,7 +93,6 @@ pub async fn run_below<R: Runtime>(
             rng: client_stream(seed, index),
             recorder: recorder.clone(),
             stop: stop.clone(),
-            actions: ActionSender::default(),
         });
         actor.set_root(root.clone());
         let results = results.clone();

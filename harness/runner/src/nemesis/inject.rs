@@ -50,10 +50,7 @@ impl Nemesis {
             return false;
         }
         let mut hit = injected.servers.first().copied().unwrap_or(self.targets[0]);
-        // The checks accept an injected fault as the explanation of a symptom.
-        if !fault.is_client_action() {
-            self.injected.push(injected);
-        }
+        self.injected.push(injected);
         // These faults are counted and logged later, when they kill the server.
         if kind == FaultKind::KillAt || kind.is_aimed_cut() {
             self.armed_causes.insert((hit, kind), cause);
@@ -249,7 +246,6 @@ impl Nemesis {
             Fault::ReadError { target, .. }
             | Fault::BitRot { target }
             | Fault::Action { target, .. }
-            | Fault::ClientAction { target, .. }
             | Fault::Stall { target, .. }
             | Fault::DropDatagrams { target, .. }
             | Fault::DuplicateDatagrams { target, .. }
@@ -414,9 +410,6 @@ impl Nemesis {
                 let what =
                     format!("{permille} in 1000 TCP writes from and to it arrive in two parts");
                 (self.resolve(*target), what)
-            }
-            Fault::ClientAction { target, action } => {
-                return Some((self.resolve(*target), format!("client action `{action}`")));
             }
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             Fault::Kill { .. }

@@ -32,11 +32,6 @@ pub trait ServerFaults {
         false
     }
 
-    /// Starts a [`Fault::ClientAction`]. Returns false if no client of the server can take it.
-    fn start_client_action(&mut self, _server: u16, _action: &str, _random: u64) -> bool {
-        false
-    }
-
     /// Corrupts durable bytes in a way that a correct server can detect. Returns false if there are
     /// no such bytes. Never called for faults that affect the whole disk.
     fn corrupt(
@@ -257,14 +252,6 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
         planned: &PlannedFault,
         random: u64,
     ) -> Result<(), &'static str> {
-        if let Fault::ClientAction { action, .. } = &planned.fault {
-            let has_started = self
-                .server_faults
-                .start_client_action(server, action, random);
-            return has_started
-                .then_some(())
-                .ok_or("the server had no suitable client");
-        }
         let Fault::IoError {
             operation,
             file,

@@ -288,7 +288,6 @@ impl PlanGenerator {
             | Fault::BitRot { .. }
             | Fault::CorruptFiles { .. }
             | Fault::Terminate { .. }
-            | Fault::ClientAction { .. }
             | Fault::Action { .. }
             | Fault::LostReply {}
             | Fault::WallJump { .. } => 0,
@@ -462,7 +461,6 @@ impl PlanGenerator {
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Rollback
-            | FaultKind::ClientAction
             | FaultKind::Action => unreachable!("`{kind}` has no weight"),
         }
     }

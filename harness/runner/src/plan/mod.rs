@@ -453,9 +453,6 @@ pub enum Fault {
     /// Rolls a disk back (row D16), for negative scenarios only. At the end of the duration the
     /// machine loses power and restarts with the disk as it was at the start of the fault.
     Rollback { target: Target },
-    /// Makes clients of a server perform an action that the system defines. It is planned like a
-    /// fault, but it is ordinary use and excuses nothing.
-    ClientAction { target: Target, action: String },
     /// An operator action that the system defines.
     Action {
         name: String,
@@ -503,7 +500,6 @@ impl FaultKind {
         matches!(
             self,
             FaultKind::BreakConnections
-                | FaultKind::ClientAction
                 | FaultKind::HalfOpen
                 | FaultKind::LostReply
                 | FaultKind::Terminate
@@ -523,7 +519,6 @@ impl FaultKind {
             | FaultKind::BitRot
             | FaultKind::CorruptFiles
             | FaultKind::Action
-            | FaultKind::ClientAction
             | FaultKind::JournalStall
             | FaultKind::ZeroedAppend
             | FaultKind::Stall
@@ -576,10 +571,6 @@ impl Fault {
         self.into()
     }
 
-    pub fn is_client_action(&self) -> bool {
-        self.kind() == FaultKind::ClientAction
-    }
-
     /// The `mode` of the kinds that have one.
     pub fn kill_mode_mut(&mut self) -> Option<&mut KillMode> {
         match self {
@@ -612,7 +603,6 @@ impl Fault {
             | Fault::PartitionClients { .. } => Family::Partition,
             Fault::LatencySpike { .. }
             | Fault::Clog { .. }
-            | Fault::ClientAction { .. }
             | Fault::BreakConnections { .. }
             | Fault::LostReply {}
             | Fault::HalfOpen { .. }
@@ -737,7 +727,6 @@ impl Fault {
             | Fault::WallJump { target, .. }
             | Fault::Drift { target, .. }
             | Fault::Action { target, .. }
-            | Fault::ClientAction { target, .. }
             | Fault::Rollback { target } => vec![target],
         }
     }

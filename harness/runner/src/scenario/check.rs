@@ -381,7 +381,6 @@ fn check_parameters(key: &str, fault: &Fault, problems: &mut Problems) {
         | Fault::LoseLog { .. }
         | Fault::ReplaceDisk { .. }
         | Fault::Rollback { .. }
-        | Fault::ClientAction { .. }
         | Fault::Action { .. } => {}
     }
 }
@@ -469,7 +468,6 @@ fn needs_duration(fault: &Fault) -> bool {
         | Fault::HalfOpen { .. }
         | Fault::Kill { .. }
         | Fault::Terminate { .. }
-        | Fault::ClientAction { .. }
         | Fault::Action { .. }
         | Fault::KillAll { .. }
         | Fault::CrashLoop { .. }

@@ -65,7 +65,7 @@ pub(super) struct Conductor {
     operator: Operator,
     triggers: TriggerEvents,
     waits: Arc<Mutex<PlanWaits>>,
-    /// Whether a stall can still postpone the plan, and whether one does so now.
+    /// Whether a stall can still postpone the plan.
     may_wait: bool,
     /// The server for which the plan is waiting.
     awaited: Option<ServerId>,
@@ -131,7 +131,7 @@ impl Conductor {
             nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
-                FileFaults::new(stream.clone(), builder.actions.clone(), signals),
+                FileFaults::new(stream.clone(), signals),
                 servers.clone(),
                 clients.clone(),
                 drifts,

@@ -98,7 +98,8 @@ async fn stay_idle<R: Runtime>(actor: &mut Actor<R>) {
     loop {
         let pause_ms = left_ms.min(POLL_MS);
         left_ms -= pause_ms;
-        actor.idle_for(Duration::from_millis(pause_ms.into())).await;
+        let until = actor.rt.now().mono + Duration::from_millis(pause_ms.into());
+        actor.rt.sleep_until(until).await;
         actor.drain_events().await;
         if left_ms == 0 || !actor.should_continue() || !actor.has_session() {
             return;

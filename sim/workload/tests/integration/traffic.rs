@@ -256,7 +256,6 @@ async fn client_stops_without_servers() {
         rng,
         recorder,
         stop: stop.clone(),
-        actions: Default::default(),
     });
     stop.set();
     let stats = client.await;

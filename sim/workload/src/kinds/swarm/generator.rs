@@ -10,8 +10,8 @@ use crate::spec::WorkloadSpec;
 use bytes::Bytes;
 use gamekeeper_checker::history::digest_identity;
 use gamekeeper_protocol::{
-    Acl, AddWatchMode, CreateMode, CreateOp, CreateRequest, MultiOp, MultiResult, OpCode,
-    ReadRequest, Request, Response, SetDataRequest, WatcherType, WriteRequest, perms,
+    Acl, AddWatchMode, CreateMode, CreateOp, CreateRequest, MultiOp, MultiResult, ReadRequest,
+    Request, Response, SetDataRequest, WatcherType, WriteRequest, perms,
 };
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 const ROOT: &str = "/swarm";
-/// The subtree in which standbys, their changes and the bursts of all workloads meet.
+/// The subtree that standbys watch.
 pub(crate) const SHARED_ROOT: &str = "/shared";
 const SHARED_KEYS: u32 = 3;
 /// The last part of the path in a sequential create.
@@ -192,29 +192,6 @@ impl Generator {
             versions: BTreeMap::new(),
             sequential_nodes: VecDeque::new(),
         }
-    }
-
-    /// Generates a request of any type.
-    pub(super) fn request<R: Runtime>(&mut self, actor: &mut Actor<R>) -> Request {
-        match self.classes.choose(&mut actor.rng) {
-            Class::Write => self.write(actor),
-            Class::Read | Class::SyncedRead => self.read(actor),
-            Class::Watch => self.manage_watch(actor),
-        }
-    }
-
-    /// Generates a request of a type that the weights include.
-    pub(super) fn request_of<R: Runtime>(&mut self, op: OpCode, actor: &mut Actor<R>) -> Request {
-        const ATTEMPTS_MAX: usize = 10_000;
-        let last_path = self.last_path.clone();
-        for _ in 0..ATTEMPTS_MAX {
-            let request = self.request(actor);
-            if request.op() == op {
-                return request;
-            }
-            self.last_path.clone_from(&last_path);
-        }
-        panic!("the generator has no request of type {op:?}");
     }
 
     /// The nodes that must exist before the first step, parents first.

@@ -11,12 +11,10 @@ pub(super) mod weights;
 use super::acls::USERS;
 use super::members::SUPER_CREDENTIALS;
 use crate::actor::{Actor, Ending};
-use crate::requests::{self, Mode};
-use bytes::Bytes;
 use gamekeeper_client::State;
-use gamekeeper_protocol::{OpCode, Request};
+use gamekeeper_protocol::Request;
 use gamekeeper_runtime::Runtime;
-use generator::{Generator, SHARED_ROOT};
+use generator::Generator;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
@@ -27,8 +25,6 @@ use weights::{Weights, log_uniform, pick};
 const READ_PAUSE_MS_MAX: u64 = 100;
 /// The shortest pause between two requests of a pipeline.
 const PAUSE_US_MIN: u64 = 100;
-const BURST_REQUESTS_MAX: u64 = 10;
-const BURST_GAP_US_MAX: u64 = 10_000;
 
 /// What a client does in addition to the pipeline of a step.
 #[derive(Clone, Copy)]
@@ -140,40 +136,6 @@ async fn submit<R: Runtime>(
         if let Ok((_, response)) = outcome {
             generator.learn(request, &response);
         }
-    }
-}
-
-/// Performs a [burst](crate::ClientAction::Burst). The history records its responses, but the client
-/// does not wait for them, so that its workload continues.
-pub(crate) async fn send_burst<R: Runtime>(actor: &mut Actor<R>, op: OpCode) {
-    let mut generator = Generator::shared();
-    let mut burst = Vec::new();
-    if !std::mem::replace(&mut actor.has_sent_burst, true) {
-        burst.push(requests::create(
-            SHARED_ROOT,
-            Bytes::new(),
-            Mode::Persistent,
-        ));
-    }
-    for nth in 0..log_uniform(&mut actor.rng, 1, BURST_REQUESTS_MAX) {
-        burst.push(if op != OpCode::Auth && (nth == 0 || actor.chance(50)) {
-            generator.request_of(op, actor)
-        } else {
-            generator.request(actor)
-        });
-    }
-    // Requests that arrive together are handled in one step, so some bursts are spread over the phase.
-    let gap_us = if actor.chance(50) {
-        log_uniform(&mut actor.rng, PAUSE_US_MIN, BURST_GAP_US_MAX)
-    } else {
-        0
-    };
-    actor
-        .send_and_forget(burst, Duration::from_micros(gap_us))
-        .await;
-    // The library sends a credential as a command of its own, which waits for the response.
-    if op == OpCode::Auth && actor.has_session() {
-        authenticate(actor).await;
     }
 }
 
