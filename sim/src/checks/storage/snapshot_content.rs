@@ -26,8 +26,9 @@ struct SnapshotContent {
     debt: usize,
     /// The state at the beginning of the sampled snapshot.
     expected: Option<(Zxid, Vec<DataItem>)>,
-    /// The final name of the latest snapshot.
-    file: String,
+    /// The final names that snapshots have been given since the last local one was finished. The leader's
+    /// snapshot may be written concurrently.
+    files: Vec<String>,
 }
 
 inventory::submit!(Registration::new::<SnapshotContent>(
@@ -57,7 +58,7 @@ impl Check for SnapshotContent {
                     }
                 }
                 DiskOp::Rename { to, .. } if snapshot_name_zxid(to).is_some() => {
-                    self.file.clone_from(to);
+                    self.files.push(to.clone());
                 }
                 _ => {}
             },
@@ -77,15 +78,17 @@ impl SnapshotContent {
         model: &ClusterModel,
         findings: &mut Findings,
     ) {
+        let files = std::mem::take(&mut self.files);
         let Some((_, expected)) = self.expected.take_if(|(begun, _)| *begun == zxid) else {
             return;
         };
         let load = |bytes: &[u8]| snapshot_body(bytes).map(Database::load);
-        let loaded = model
-            .process(seen)
-            .disk()
-            .inspect_visible(&self.file, load)
-            .flatten();
+        let disk = model.process(seen).disk();
+        let loaded = files
+            .iter()
+            .rev()
+            .filter(|file| snapshot_name_zxid(file) == Some(zxid))
+            .find_map(|file| disk.inspect_visible(file, load)?);
         let may_be_corrupt = loaded.is_none() && model.server(seen.server()).disk.is_corrupt;
         let defect = match loaded {
             None => Some("is missing or has a wrong checksum".into()),
@@ -98,7 +101,7 @@ impl SnapshotContent {
             defect.map(|defect| {
                 vec![
                     seen.cite(format!("has written a wrong snapshot at zxid {zxid}")),
-                    format!("{} {defect}", self.file).into(),
+                    format!("its file {defect}").into(),
                 ]
             }),
         );
