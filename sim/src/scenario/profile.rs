@@ -618,6 +618,7 @@ fn add_standbys(scenario: &mut Scenario) {
     let faults_ms = scenario.phases.faults_ms;
     let standbys = Workload {
         kind: WorkloadKind::Standby,
+        keys: 3,
         clients: rng.range(2, 3),
         think_ms_min: faults_ms / 20,
         think_ms_max: 1 + faults_ms / rng.log_range(1, 4),

@@ -191,14 +191,9 @@ impl<R: Runtime> Actor<R> {
     /// A value that is unique within the run: workload, client and serial number, padded to a
     /// random length.
     pub(crate) fn value(&mut self) -> Bytes {
-        self.value_up_to(self.spec.value_bytes_max)
-    }
-
-    /// Like [`Actor::value`], with a limit that the caller chooses.
-    pub(crate) fn value_up_to(&mut self, bytes_max: u32) -> Bytes {
         let serial = self.serial();
         let label = format!("{:?}-{}-{serial}", self.spec.kind, self.index);
-        let longest = (bytes_max as usize).max(label.len());
+        let longest = (self.spec.value_bytes_max as usize).max(label.len());
         let length = self.rng.random_range(label.len()..=longest);
         let mut value = label.into_bytes();
         value.resize(length, b'.');

@@ -6,7 +6,6 @@ use crate::actor::Actor;
 use crate::kinds::acls::USERS;
 use crate::kinds::mix::TTL_MS_MAX;
 use crate::requests::{self, Mode};
-use crate::spec::WorkloadSpec;
 use bytes::Bytes;
 use gamekeeper_checker::history::digest_identity;
 use gamekeeper_protocol::{
@@ -22,7 +21,6 @@ use std::sync::Arc;
 const ROOT: &str = "/swarm";
 /// The subtree that standbys watch.
 pub(crate) const SHARED_ROOT: &str = "/shared";
-const SHARED_KEYS: u32 = 3;
 /// The last part of the path in a sequential create.
 const SEQUENTIAL: &str = "-s";
 /// A client deletes its oldest sequential nodes beyond this number, so that the tree stays small.
@@ -127,8 +125,6 @@ const SCHEMES: &[Scheme] = &[
 /// The weights of a workload, and what one of its clients knows of the tree.
 pub(crate) struct Generator {
     root: &'static str,
-    keys: u32,
-    value_bytes_max: u32,
     classes: Weights<Class>,
     writes: Weights<Write>,
     reads: Weights<Read>,
@@ -148,11 +144,9 @@ pub(crate) struct Generator {
 }
 
 impl Generator {
-    pub(super) fn sample(rng: &mut ChaCha8Rng, spec: &WorkloadSpec) -> Generator {
+    pub(super) fn sample(rng: &mut ChaCha8Rng) -> Generator {
         Generator {
             root: ROOT,
-            keys: spec.keys,
-            value_bytes_max: spec.value_bytes_max,
             classes: Weights::sample(rng, CLASSES),
             writes: Weights::sample(rng, WRITES),
             reads: Weights::sample(rng, READS),
@@ -170,13 +164,11 @@ impl Generator {
         }
     }
 
-    /// Creates a generator of every type of request for [`SHARED_ROOT`]. Its values are short, and it
-    /// creates no sequential node, so the subtree stays small.
+    /// Creates a generator of every type of request for [`SHARED_ROOT`]. It creates no sequential
+    /// node, so the subtree stays small.
     pub(crate) fn shared() -> Generator {
         Generator {
             root: SHARED_ROOT,
-            keys: SHARED_KEYS,
-            value_bytes_max: 0,
             classes: Weights::uniform(CLASSES),
             writes: Weights::uniform(WRITES),
             reads: Weights::uniform(READS),
@@ -272,7 +264,7 @@ impl Generator {
     /// Chooses a node that clients may change: a key, a child of a key, or a node of a large session.
     fn path<R: Runtime>(&mut self, actor: &mut Actor<R>) -> String {
         if !actor.chance(self.repeat_percent) {
-            let key = format!("{}/k{}", self.root, actor.rng.random_range(0..self.keys));
+            let key = format!("{}/k{}", self.root, actor.key());
             self.last_path = match actor.rng.random_range(0..20) {
                 0..13 => key,
                 13..19 => format!("{key}/c{}", actor.rng.random_range(0..2)),
@@ -376,7 +368,7 @@ impl Generator {
                 },
             },
             path: path.into(),
-            data: data(actor, self.value_bytes_max),
+            data: data(actor),
             acl: Some(self.acl(actor)),
             flags: match lifetime {
                 Lifetime::Ttl if sequential => PERSISTENT_SEQUENTIAL_WITH_TTL,
@@ -393,7 +385,7 @@ impl Generator {
     fn set_data<R: Runtime>(&self, actor: &mut Actor<R>, path: &str) -> SetDataRequest {
         SetDataRequest {
             path: path.into(),
-            data: data(actor, self.value_bytes_max),
+            data: data(actor),
             version: self.version(actor, path),
         }
     }
@@ -440,10 +432,10 @@ impl Generator {
 }
 
 /// Generates the data of a node, which is sometimes null or empty.
-fn data<R: Runtime>(actor: &mut Actor<R>, bytes_max: u32) -> Option<Bytes> {
+fn data<R: Runtime>(actor: &mut Actor<R>) -> Option<Bytes> {
     match actor.rng.random_range(0..20) {
         0 => None,
         1 => Some(Bytes::new()),
-        _ => Some(actor.value_up_to(bytes_max)),
+        _ => Some(actor.value()),
     }
 }

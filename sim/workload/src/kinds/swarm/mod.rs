@@ -63,7 +63,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     // The clients of a workload have different streams of one seed, and none has the default stream.
     let shared = &mut ChaCha8Rng::from_seed(actor.rng.get_seed());
     let habits = Habits::sample(shared);
-    let mut generator = Generator::sample(shared, &actor.spec);
+    let mut generator = Generator::sample(shared);
     actor.ensure_exist(&generator.parents()).await;
     let mut large_session = None;
     while actor.should_continue() {
