@@ -2,7 +2,7 @@
 """Compare the throughput, latency and CPU time of Gamekeeper and Apache ZooKeeper on this machine.
 
 Starts both systems on the loopback interface, warms them up, measures them in interleaved rounds,
-and writes results.json, comparison.md and comparison.svg. See docs/PERFORMANCE.md.
+and writes results.json, comparison.md and comparison.svg. See docs/server/performance.md.
 """
 
 import argparse
@@ -74,8 +74,8 @@ def main():
     print(report.format_tables(results))
     print(f"written: {args.out}", file=sys.stderr)
     if args.publish:
-        shutil.copy(args.out / "comparison.svg", ROOT / "docs")
-        replace_section(ROOT / "docs/PERFORMANCE.md", report.format_tables(results))
+        shutil.copy(args.out / "comparison.svg", ROOT / "docs/server")
+        replace_section(ROOT / "docs/server/performance.md", report.format_tables(results))
 
 
 def parse_arguments():
@@ -97,7 +97,7 @@ def parse_arguments():
         help="write data and results here (default: runs/comparison)",
     )
     add("--results", type=Path, help="report this results.json instead of measuring")
-    add("--publish", action="store_true", help="update docs/PERFORMANCE.md and docs/comparison.svg")
+    add("--publish", action="store_true", help="update docs/server/performance.md and docs/server/comparison.svg")
     args = parser.parse_args()
     if args.rounds < 1 or args.seconds <= 0 or args.warm_up < 0:
         parser.error("--rounds and --seconds must be positive, and --warm-up must not be negative")

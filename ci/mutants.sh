@@ -17,7 +17,7 @@
 #
 # A patch with a line "# search: NAME" is run against that test of core/src/replication instead.
 # A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
-# A seed counts only if it is valid without the mutant. docs/MUTANTS.md explains the results.
+# A seed counts only if it is valid without the mutant. docs/sim/mutants.md explains the results.
 #
 # Exit code: 0 if every mutant was found, 1 if a mutant went undetected or a patch or a scenario needs
 # repair, 2 for a usage error, and 3 if a scenario is only fragile. The copy, its target directory and the

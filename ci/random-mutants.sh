@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Mutates `core`, and reports which mutants the tests and generated seeds kill (docs/MUTANTS.md).
+# Mutates `core`, and reports which mutants the tests and generated seeds kill (docs/sim/mutants.md).
 #
 #   ci/random-mutants.sh --draw 7                run the 60 mutants of draw 7; repeat the command to resume
 #   ci/random-mutants.sh core/src/service/auth   mutate every place in these files or directories

@@ -185,13 +185,13 @@ END
 }
 
 step_chart() {
-  local runbooks=${GITHUB_REPOSITORY:+https://github.com/$GITHUB_REPOSITORY/blob/v$version/}docs/RUNBOOKS.md
+  local runbooks=${GITHUB_REPOSITORY:+https://github.com/$GITHUB_REPOSITORY/blob/v$version/}docs/operating/runbooks.md
   cp -rL packaging/helm/gamekeeper "$work/chart"
   sed -i -e "s|^  repository: .*|  repository: $repository|" -e "s|^  runbookUrl: .*|  runbookUrl: $runbooks|" "$work/chart/values.yaml"
   helm template "$work/chart" | grep -F "image: \"$repository:$version\"" > /dev/null ||
     fail "the chart's default image is not $repository:$version"
   helm package "$work/chart" --destination "$out"
-  sed "s|docs/RUNBOOKS.md|$runbooks|" packaging/monitoring/alerts.yml > "$out/gamekeeper-alerts.yml"
+  sed "s|docs/operating/runbooks.md|$runbooks|" packaging/monitoring/alerts.yml > "$out/gamekeeper-alerts.yml"
 }
 
 step_checksums() { (cd "$out" && sha256sum gamekeeper* > SHA256SUMS && cat SHA256SUMS); }

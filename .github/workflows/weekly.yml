@@ -96,7 +96,7 @@ jobs:
           path: reports.tar.gz
           retention-days: 14
 
-  # Uses the action as docs/CI.md describes, so that its steps for artifacts run as well.
+  # Uses the action as docs/exec/ci.md describes, so that its steps for artifacts run as well.
   action:
     if: github.event_name == 'workflow_dispatch' || vars.WEEKLY_ENABLED == 'true'
     runs-on: ubuntu-24.04

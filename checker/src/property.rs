@@ -1,9 +1,9 @@
-//! The properties P1 to P20 (`docs/CHECKER.md`).
+//! The properties P1 to P20 (`docs/sim/checker.md`).
 
 /// Declares the properties: number, name, and what must hold.
 macro_rules! properties {
     ($($variant:ident = $code:literal, $name:literal, $definition:literal;)*) => {
-        /// A property of `docs/CHECKER.md`.
+        /// A property of `docs/sim/checker.md`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Property { $(#[doc = $definition] $variant,)* }
 

@@ -34,7 +34,7 @@ impl std::fmt::Display for Violation {
     }
 }
 
-/// The violations caused by one known bug of Apache ZooKeeper (`docs/RECORDING.md`).
+/// The violations caused by one known bug of Apache ZooKeeper (`docs/sim/recording.md`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownBug {
     /// What the servers do wrong.

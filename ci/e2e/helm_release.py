@@ -25,7 +25,7 @@ def wait(condition):
 
 
 def code_blocks(page, language="sh"):
-    return re.findall(f"```{language}\n(.*?)```", (ROOT / "docs" / page).read_text(), re.DOTALL)
+    return re.findall(f"```{language}\n(.*?)```", (ROOT / "docs/operating" / page).read_text(), re.DOTALL)
 
 
 def pod_spec(script="sleep infinity", **container):
@@ -76,7 +76,7 @@ class Release:
         return result.stdout
 
     def follow(self, page, block=0, fails=False):
-        """Run a shell block of a page in docs/kubernetes."""
+        """Run a shell block of a page in docs/operating/kubernetes."""
         return self.sh(code_blocks(f"kubernetes/{page}.md")[block].replace("zk-gamekeeper", self.name), fails=fails)
 
     def create_pod(self, name, spec):
@@ -88,7 +88,7 @@ class Release:
 
     def install(self, **values):
         self.values |= values
-        self.sh(code_blocks("KUBERNETES.md")[0])
+        self.sh(code_blocks("kubernetes/install.md")[0])
 
     def helm(self, options="", fails=False):
         """Install or upgrade, without waiting for the pods."""

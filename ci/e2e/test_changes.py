@@ -1,4 +1,4 @@
-"""Runs every procedure in the "Maintenance" table of docs/OPERATING.md on local servers while a client
+"""Runs every procedure in the "Maintenance" table of docs/operating/overview.md on local servers while a client
 writes continuously.
 
 Prints for each procedure the longest time without an acknowledged write and how many acknowledged writes
@@ -117,9 +117,9 @@ ROWS = {
 
 
 def test_every_documented_procedure_is_tested():
-    guide = pathlib.Path(__file__).parents[2] / "docs/OPERATING.md"
+    guide = pathlib.Path(__file__).parents[2] / "docs/operating/overview.md"
     tasks = [row.split("|")[1].strip() for row in TABLE.search(guide.read_text())[1].splitlines()]
-    assert tasks == list(ROWS), f"the rows in docs/OPERATING.md do not match ROWS: {tasks}"
+    assert tasks == list(ROWS), f"the rows in docs/operating/overview.md do not match ROWS: {tasks}"
 
 
 @pytest.mark.parametrize("task, size", [(task, size) for task, (_, sizes) in ROWS.items() for size in sizes], ids=str)

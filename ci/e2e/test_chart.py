@@ -1,4 +1,4 @@
-"""Runs the Helm chart, and the commands in docs/kubernetes, on the cluster that KUBECONFIG names.
+"""Runs the Helm chart, and the commands in docs/operating/kubernetes, on the cluster that KUBECONFIG names.
 
 The cluster needs volumes for claims without a storage class, and the image that IMAGE names. This host needs kubectl,
 Helm 4, OpenSSL 3, PyYAML and ZooKeeper's jars. Each test has its own namespace, so the tests can run in parallel. Each

@@ -1,4 +1,4 @@
-"""Takes over Apache ZooKeeper servers from Debian's package, as docs/MIGRATING.md describes.
+"""Takes over Apache ZooKeeper servers from Debian's package, as docs/operating/migrating.md describes.
 
 TAKEOVER_NODES (100000) and TAKEOVER_TIMEOUT (the session timeout, 10 s) adapt the test to a slow machine.
 """

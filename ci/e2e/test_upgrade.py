@@ -1,4 +1,4 @@
-"""Follows docs/UPGRADING.md with the previous release and the current one, while clients write.
+"""Follows docs/operating/upgrading.md with the previous release and the current one, while clients write.
 
 ci/server/previous-release.sh builds the previous release. Needs kazoo.
 """

@@ -56,7 +56,7 @@ run_disks() {
 part memory "Overload servers that have a memory limit"
 run_memory() { step memory e2e memory; }
 
-part changes "Follow the procedures in docs/OPERATING.md while a client writes"
+part changes "Follow the procedures in docs/operating/overview.md while a client writes"
 run_changes() {
     step changes e2e changes
     publish changes 'longest pause: [0-9]'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the server of the previous release as target/release/gamekeeper-previous, for the upgrade
-# tests (docs/UPGRADING.md).
+# tests (docs/operating/upgrading.md).
 #
 #   ci/server/previous-release.sh            build it
 #   ci/server/previous-release.sh --commit   only print its commit

@@ -8,7 +8,7 @@
 # Prints a line for each run that is not valid, and keeps its history in $KEEP (default:
 # runs/logless). Then prints the number of runs and the slowest check time. Exits with code 0 if no
 # run is invalid and at most a quarter are unknown, which is the checker's documented result for a history
-# with too many unknown outcomes (docs/CHECKER.md, "Inconclusive checks").
+# with too many unknown outcomes (docs/sim/checker.md, "Inconclusive checks").
 # A run takes about 0.5 s of CPU time, nearly all of it in the simulator.
 set -euo pipefail
 cd "$(dirname "$0")/../.."

@@ -32,9 +32,9 @@ done
 helm template zk packaging/helm/gamekeeper --values ci/packages/chart-values.yaml \
     --set restore=name,restoreRevision=1,takeover=false,checks.takeover=false >/dev/null
 alerts=packaging/monitoring/alerts.yml
-for linked in "$(sed -n 's/^## //p' docs/RUNBOOKS.md)" "$(sed -n 's/.*RUNBOOKS.md#//p' $alerts)"; do
+for linked in "$(sed -n 's/^## //p' docs/operating/runbooks.md)" "$(sed -n 's/.*runbooks.md#//p' $alerts)"; do
     diff -i <(sed -n 's/.*- alert: //p' $alerts) - <<<"$linked" || {
-        echo "repository.sh: each alert (<) needs a runbook_url and a section in docs/RUNBOOKS.md (>), in the same order" >&2
+        echo "repository.sh: each alert (<) needs a runbook_url and a section in docs/operating/runbooks.md (>), in the same order" >&2
         exit 1
     }
 done

@@ -5,7 +5,7 @@
   ci/twin/compare.py --record gamekeeper [PLAN...]   accept the current figures, and rewrite the book's table
   ci/twin/compare.py --record zookeeper --jars DIR [PLAN...]
 
-docs/FAULTS.md lists the plans and the reasons for which one fails. Needs x86-64 Linux.
+docs/server/availability.md lists the plans and the reasons for which one fails. Needs x86-64 Linux.
 
 Recording ZooKeeper needs Debian's default-jre-headless and libslf4j-java, and the jars of ZooKeeper 3.9.5, which
 Debian does not have. Apache Spark's package contains them:
@@ -30,7 +30,7 @@ from simulation import SetupError, describe_gamekeeper, describe_zookeeper, find
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-PAGE = ROOT / "docs/FAULTS.md"
+PAGE = ROOT / "docs/server/availability.md"
 TABLE_BEGIN = "<!-- ci/twin/compare.py writes this table. -->"
 TABLE_END = "<!-- End of the table. -->"
 
@@ -109,7 +109,7 @@ def check_gamekeeper(options, gamekeeper, zookeeper):
         if failures:
             failed += 1
     if failed:
-        print(f"{failed} of {len(options.plans)} plans failed; see docs/FAULTS.md, and the runs in {directory}")
+        print(f"{failed} of {len(options.plans)} plans failed; see docs/server/availability.md and {directory}")
     return failed == 0
 
 
@@ -150,7 +150,7 @@ def main():
         record_zookeeper(options, gamekeeper, zookeeper)
         return 0
     if not options.record and page != PAGE.read_text():
-        print("FAIL the table in docs/FAULTS.md is outdated; run ci/twin/compare.py --write-table")
+        print("FAIL the table in docs/server/availability.md is outdated; run ci/twin/compare.py --write-table")
         return 1
     return 0 if check_gamekeeper(options, gamekeeper, zookeeper) else 1
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Figure:
-    """A measurement, which docs/FAULTS.md defines under its label."""
+    """A measurement, which docs/server/availability.md defines under its label."""
 
     name: str
     label: str

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! `ci/server/compare.sh` starts ZooKeeper and Gamekeeper for this test. Intentional differences
-//! (`docs/DIFFERENCES.md`), session ids and timestamps are not compared.
+//! (`docs/server/differences.md`), session ids and timestamps are not compared.
 
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};

@@ -47,9 +47,9 @@ run_example() {
     socat "TCP-LISTEN:$relay_port,fork" UNIX-CONNECT:mirror &
     docker import --change 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' base.tar debian:trixie-slim
 
-    run_line 0 docs/COMPOSE.md '^cd exec/examples/compose && docker compose build'
+    run_line 0 docs/exec/compose.md '^cd exec/examples/compose && docker compose build'
     [ -z "${IMAGES:-}" ] || save_images
-    run_line 1 docs/COMPOSE.md '^sim-exec --system compose.yaml'
+    run_line 1 docs/exec/compose.md '^sim-exec --system compose.yaml'
     grep -q 'but the balance is' "$work/output" || fail "the sweep has found another failure"
     grep -q '^after  *1 fault' "$work/output" || fail "the failure was not shrunk to one fault"
     run_line 0 exec/examples/compose/README.md '^FIXED=1 sim-exec'
@@ -83,6 +83,6 @@ socat "UNIX-LISTEN:$work/mirror,fork" "TCP:$mirror:80" &
 relay=$!
 trap 'kill $relay; rm -rf "$work"' EXIT
 install -D "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/bin/sim-exec"
-git ls-files -z docs/COMPOSE.md exec/examples/compose | xargs -0 cp --parents --target-directory "$work"
+git ls-files -z docs/exec/compose.md exec/examples/compose | xargs -0 cp --parents --target-directory "$work"
 build_base
 exec/ci/docker/with-engine.sh classic exec/ci/compose-example.sh --beside-engine "$work"

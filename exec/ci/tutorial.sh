@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/EXECUTABLES.md with an installed sim-exec, without root or Rust, and checks
+# Runs the commands of docs/exec/tutorial.md with an installed sim-exec, without root or Rust, and checks
 # the links in the installed documents. Needs cc, redis-server and python3-redis. exec/ci/debugger/test.py
 # covers the session in gdb.
 #
@@ -31,7 +31,7 @@ awk '
         if (/EOF/) is_here_document = !is_here_document
         printf "%s%s", $0, (is_here_document ? "\n" : "\f") >"commands"
     }
-' docs/EXECUTABLES.md
+' docs/exec/tutorial.md
 # Redis stands in for the reader's own server.
 mkdir build
 printf '#!/bin/sh\nexec redis-server --protected-mode no\n' >build/my-server

@@ -1,6 +1,6 @@
 # docker build -f exec/packaging/Dockerfile -t gamekeeper-sim-exec .
 #
-# A base image for sweeps: add your system to /system, as docs/CI.md shows. Containers need
+# A base image for sweeps: add your system to /system, as docs/exec/ci.md shows. Containers need
 # `--security-opt seccomp=unconfined`, but neither root nor capabilities.
 #
 # Another BASE needs bash, tar, and a C library at least as recent as that of the build stage.

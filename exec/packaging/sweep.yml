@@ -1,4 +1,4 @@
-# Sweeps your system on Kubernetes 1.31 or later; see docs/CI.md. Replace every `my-system:1` with
+# Sweeps your system on Kubernetes 1.31 or later; see docs/exec/ci.md. Replace every `my-system:1` with
 # your image, and give the volume a storage class that all nodes can write to.
 #
 #   kubectl apply -f sweep.yml -l step=sweep

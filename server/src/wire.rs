@@ -1,9 +1,10 @@
 //! Framing: how frames are found in, and written to, byte streams.
 //!
-//! The layout is specified in `docs/FORMATS.md`. Clients use ZooKeeper's framing: a length and the
-//! data, without a checksum. Between servers, after a `hello` in each direction, every frame has a
-//! checksum that covers its sequence number. A corrupted, lost, duplicated or reordered frame
-//! therefore closes the link and is never delivered. (ZooKeeper relies on TCP for this.)
+//! The layout is specified in `docs/internals/formats.md`. Clients use ZooKeeper's framing: a
+//! length and the data, without a checksum. Between servers, after a `hello` in each direction,
+//! every frame has a checksum that covers its sequence number. A corrupted, lost, duplicated or
+//! reordered frame therefore closes the link and is never delivered. (ZooKeeper relies on TCP for
+//! this.)
 //!
 //! A length is checked before it is used.
 

@@ -1,4 +1,4 @@
-# docs/CI.md has examples. The logic is in action.sh, which exec/ci/packages.sh tests.
+# docs/exec/ci.md has examples. The logic is in action.sh, which exec/ci/packages.sh tests.
 name: Gamekeeper sweep
 description: Run a system under simulated faults, and report each distinct failure
 inputs:

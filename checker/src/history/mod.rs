@@ -10,7 +10,8 @@
 //! | `read`, `line` | JSON lines to records |
 //! | `write` | records to JSON lines |
 //!
-//! Spec: `docs/FORMATS.md`. The shape of a line follows Jepsen's (invoke, ok, fail, info).
+//! Spec: `docs/internals/formats.md`. The shape of a line follows Jepsen's (invoke, ok, fail,
+//! info).
 
 mod line;
 mod op;

@@ -5,7 +5,7 @@
 //! list is therefore checked by marking each listed node, which finds duplicates, and comparing the
 //! count.
 //!
-//! See P17 in `docs/CHECKER.md`.
+//! See P17 in `docs/sim/checker.md`.
 
 use super::acl::OPEN;
 use super::eval::Diff;

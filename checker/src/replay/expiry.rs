@@ -3,7 +3,7 @@
 //! request with SessionExpired before the timeout either, but after such an error the session may
 //! survive under a new leader.
 //!
-//! See P14 in `docs/CHECKER.md`.
+//! See P14 in `docs/sim/checker.md`.
 
 use super::prepared_history::{PreparedHistory, Role};
 use crate::evaluations::Evaluations;

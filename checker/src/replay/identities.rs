@@ -1,7 +1,7 @@
 //! Checks that whoAmI lists every identity that the connection certainly has, and none that it
 //! cannot have.
 //!
-//! In ZooKeeper: `AuthUtil.getClientInfos`. See P20 in `docs/CHECKER.md`.
+//! In ZooKeeper: `AuthUtil.getClientInfos`. See P20 in `docs/sim/checker.md`.
 
 use super::prepared_history::{PreparedHistory, Role};
 use crate::evaluations::Evaluations;

@@ -291,9 +291,9 @@ fn format_errors_name_the_line_and_field() {
     assert!(error.starts_with("line 2: invalid UTF-8"), "{error}");
 }
 
-/// Returns the example blocks of the section "Checker histories" in `docs/FORMATS.md`.
+/// Returns the example blocks of the section "Checker histories" in `docs/internals/formats.md`.
 fn documented() -> Vec<Vec<&'static str>> {
-    let text = include_str!("../../../docs/FORMATS.md");
+    let text = include_str!("../../../docs/internals/formats.md");
     let mut blocks = text
         .split("\n## Checker histories\n")
         .nth(1)

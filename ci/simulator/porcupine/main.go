@@ -2,7 +2,7 @@
 //
 //	porcupine SECONDS < HISTORY
 //
-// HISTORY is the tab-separated output of the example `generate` (docs/FORMATS.md). The command
+// HISTORY is the tab-separated output of the example `generate` (docs/internals/formats.md). The command
 // prints valid, invalid or unknown (timed out after SECONDS), and exits like histcheck with 0, 1 or
 // 3, or with 2 for a malformed line.
 //

@@ -56,7 +56,7 @@ pub enum DiskCondition {
     /// Nothing is lost: every promised epoch and every acknowledged record is present.
     Intact,
     /// The directory is empty or holds only imported data: a new server, or a wiped disk (rows D15,
-    /// D16 of the fault model in `docs/SIMULATION.md`).
+    /// D16 of the fault model in `docs/sim/overview.md`).
     Empty,
     /// A record that was durable is corrupt (rows D10, D11, D13, D14). The server has a new incarnation, and
     /// cannot vote until a reconfiguration admits it.
@@ -104,7 +104,8 @@ pub struct SlowRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "this server's data differs from that of leader {leader} at zxid {zxid}. Either side may lack \
-     acknowledged writes. Export both, and follow \"GamekeeperDigestMismatch\" in RUNBOOKS.md"
+     acknowledged writes. Export both, and follow \"GamekeeperDigestMismatch\" in \
+     docs/operating/runbooks.md"
 )]
 pub struct DigestMismatch {
     pub leader: ServerId,

@@ -1,5 +1,5 @@
 //! The feature level of an ensemble, which decides what its servers may write to their logs and
-//! snapshots. `docs/UPGRADING.md` has the policy.
+//! snapshots. `docs/operating/upgrading.md` has the policy.
 //!
 //! In Kafka: `metadata.version`. In etcd: the cluster version.
 

@@ -1,5 +1,5 @@
 //! Decides which messages between servers may be delayed, so that heartbeats never wait behind much
-//! data. `docs/ZAB.md` explains why the resulting order is safe.
+//! data. `docs/internals/zab.md` explains why the resulting order is safe.
 
 use crate::replication::zab::wire::{APP, NEW_LEADER, PROPOSE, SNAP_CHUNK, SNAP_END};
 use crate::service::forwarding;

@@ -1,8 +1,9 @@
 //! The content of a snapshot: writing a database to bytes, and loading it.
 //!
-//! A snapshot is a sequence of framed records (`docs/FORMATS.md`): Begin, Lineage, every session,
-//! every node, End. A snapshot on disk and one sent to a learner have the same content; the file
-//! and the link add checksums. A Pad record is written when a step would otherwise return no bytes.
+//! A snapshot is a sequence of framed records (`docs/internals/formats.md`): Begin, Lineage, every
+//! session, every node, End. A snapshot on disk and one sent to a learner have the same content;
+//! the file and the link add checksums. A Pad record is written when a step would otherwise return
+//! no bytes.
 //!
 //! Invariants: [`Database::load`] accepts only a complete snapshot whose sessions and nodes match
 //! the digests in it. Malformed bytes are a [`SnapshotError`], never a panic.

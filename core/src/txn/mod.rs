@@ -1,8 +1,8 @@
 //! Transaction records: what is proposed, logged and applied.
 //!
-//! The layout is ZooKeeper's (`docs/FORMATS.md`), so that logs can be converted. A record holds the
-//! result of a request rather than the request: versions are the new ones, paths include sequence
-//! numbers, and a failed write is a [`Txn::Error`].
+//! The layout is ZooKeeper's (`docs/internals/formats.md`), so that logs can be converted. A record
+//! holds the result of a request rather than the request: versions are the new ones, paths include
+//! sequence numbers, and a failed write is a [`Txn::Error`].
 //!
 //! Invariants: [`decode`] is the inverse of [`encode`]; malformed bytes yield an error, never a
 //! panic; a multi contains no multi.

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Usage: operator.sh STEP [ARGUMENT…]
-# The steps of the procedures in docs/OPERATING.md, MIGRATING.md and UPGRADING.md. Each can be repeated
+# The steps of the procedures in docs/operating/overview.md, migrating.md and upgrading.md. Each can be repeated
 # after an interruption. A step runs `sync` only for its own changes, never for those of `gamekeeper`.
 # shellcheck disable=SC1091 # earlier steps write the sourced files
 set -eu

@@ -1,5 +1,5 @@
 // A server that reloads its configuration while it handles requests, and crashes under some thread
-// schedules. docs/EXECUTABLES.md finds the cause with gdb.
+// schedules. docs/exec/tutorial.md finds the cause with gdb.
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,8 +4,8 @@
 //! for each host. Booting a machine gives a [`kernel::Kernel`], on which the conductor starts jobs.
 //! It then alternates between [`kernel::Shared::run_network`], [`kernel::Kernel::run_next`] and
 //! [`kernel::Shared::take_events`].
-//! Tools take part through the traits of [`kernel::hooks`]. `docs/ARCHITECTURE.md` follows a system
-//! call through the modules.
+//! Tools take part through the traits of [`kernel::hooks`]. `docs/internals/architecture.md`
+//! follows a system call through the modules.
 //!
 //! A process gets an error number for an invalid request, and [`kernel::Event::Unsupported`] reports
 //! one that cannot be simulated. A panic is always a bug in the model or in the conductor.

@@ -1,4 +1,4 @@
-# docs/KUBERNETES.md explains these values, and the procedures that use them.
+# docs/operating/kubernetes/install.md explains these values, and the procedures that use them.
 
 # The number of servers. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
@@ -23,7 +23,7 @@ checks:
   # Validate the new image, settings and Secrets in a job before an upgrade changes any pod. Turn
   # this off if the job cannot mount a Secret or an extra volume, such as one that the upgrade creates.
   upgrade: true
-  # Render jobs that check the volumes of a running ZooKeeper. See docs/kubernetes/takeover.md.
+  # Render jobs that check the volumes of a running ZooKeeper. See docs/operating/kubernetes/takeover.md.
   takeover: false
 
 image:
@@ -74,7 +74,7 @@ serviceAccount:
   name: ""
   annotations: {}
 
-# Settings for zoo.cfg, which override the chart's. See docs/CONFIGURATION.md.
+# Settings for zoo.cfg, which override the chart's. See docs/operating/configuration.md.
 config: {}
 #  maxClientCnxns: 200
 #  autopurge.snapRetainCount: 5
@@ -130,7 +130,7 @@ monitoring:
   alerts: false
   interval: 30s
   # The page to which the alerts link.
-  runbookUrl: docs/RUNBOOKS.md
+  runbookUrl: docs/operating/runbooks.md
   # The labels by which your Prometheus selects the two resources.
   labels: {}
 

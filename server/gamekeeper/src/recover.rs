@@ -107,7 +107,7 @@ fn preserve_files(cfg: &ZooCfg, new: EnsembleId) -> anyhow::Result<()> {
 
 /// Queries the status of the other servers. Their addresses come from `zoo.cfg`, from the stored
 /// configuration (if its addresses are valid for this server; see "Restored copies" in
-/// `docs/ZAB.md`), and from the responses of the servers already queried.
+/// `docs/internals/zab.md`), and from the responses of the servers already queried.
 async fn survey(
     cfg: &ZooCfg,
     runtime: &TokioRuntime,

@@ -14,7 +14,7 @@
 //! name both servers and all later bytes are encrypted. The dialler sends its proof first, so a
 //! host that merely connects receives nothing against which it could test passwords offline.
 //!
-//! The layout is in `docs/FORMATS.md`. In ZooKeeper: `SaslQuorumAuthLearner` and
+//! The layout is in `docs/internals/formats.md`. In ZooKeeper: `SaslQuorumAuthLearner` and
 //! `SaslQuorumAuthServer`, which use DIGEST-MD5 and do not protect later messages.
 
 use super::error::{AuthError, LinkError};

@@ -2,7 +2,7 @@
 //!
 //! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong
 //! address. The ensemble is identified by the status message that follows. The hello does not
-//! authenticate the peer; passwords and TLS do. The layout is in `docs/FORMATS.md`, and
+//! authenticate the peer; passwords and TLS do. The layout is in `docs/internals/formats.md`, and
 //! is the same in every release.
 
 use crate::config::HostConfig;

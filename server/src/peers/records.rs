@@ -3,7 +3,7 @@
 //! The stream of frames is split into records, and each record is encrypted with ChaCha20-Poly1305.
 //! Its nonce is its sequence number, so a modified, lost, replayed or reordered record closes the
 //! link. The reader returns only verified bytes, because the server counts even a partly received
-//! frame as a heartbeat from the peer. The layout is in `docs/FORMATS.md`.
+//! frame as a heartbeat from the peer. The layout is in `docs/internals/formats.md`.
 
 use bytes::{Buf, BufMut, BytesMut};
 use chacha20poly1305::{AeadInOut, ChaCha20Poly1305, KeyInit, Nonce, Tag};

@@ -1,4 +1,4 @@
-//! Reads snapshots according to `docs/FORMATS.md`, independently of the server's code.
+//! Reads snapshots according to `docs/internals/formats.md`, independently of the server's code.
 
 use gamekeeper_core::base::{FeatureLevel, Zxid};
 

@@ -197,7 +197,7 @@ impl Delays {
     }
 }
 
-/// How long a session outlasts its timeout, as `docs/GUARANTEES.md` states it.
+/// How long a session outlasts its timeout, as `docs/server/guarantees.md` states it.
 pub fn session_margin_ms(timeout_ms: u64) -> u64 {
     (timeout_ms / 50).max(1_000)
 }

@@ -2,11 +2,11 @@
 //!
 //! The simulator corrupts a log record only if a later record of the same segment proves that it
 //! was durable, that is, if the `synced_upto` field of the later record is past the end of the
-//! earlier one (rows D10 and D13 of the fault model in `docs/SIMULATION.md`). Without such proof,
+//! earlier one (rows D10 and D13 of the fault model in `docs/sim/overview.md`). Without such proof,
 //! corruption is indistinguishable from a torn last write (row D14).
 //!
-//! Segments are parsed according to `docs/FORMATS.md`, independently of the server's code, so that a
-//! bug in the server cannot mask itself.
+//! Segments are parsed according to `docs/internals/formats.md`, independently of the server's
+//! code, so that a bug in the server cannot mask itself.
 
 use gamekeeper_core::base::Zxid;
 use std::ops::Range;

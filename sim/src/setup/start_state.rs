@@ -9,7 +9,7 @@ use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
 use gamekeeper_core::service::database::Database;
 use gamekeeper_world::SimRuntime;
 
-/// The offset of the zxid in the first record of a snapshot; see `docs/FORMATS.md`.
+/// The offset of the zxid in the first record of a snapshot; see `docs/internals/formats.md`.
 const ZXID_AT: usize = 13;
 
 fn snapshot_at(zxid: Zxid) -> Vec<u8> {

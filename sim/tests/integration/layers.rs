@@ -1,5 +1,5 @@
-//! Checks the dependencies between the crates of the workspace against `docs/ARCHITECTURE.md`, and
-//! those between the modules of this crate and of `server`.
+//! Checks the dependencies between the crates of the workspace against
+//! `docs/internals/architecture.md`, and those between the modules of this crate and of `server`.
 
 use gamekeeper_testing::imports::Crate;
 use serde::Deserialize;

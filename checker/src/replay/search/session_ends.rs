@@ -9,7 +9,7 @@
 //! Only nodes that exactly one request can have created are used. If the bounds of a session
 //! contradict each other, they are ignored, and the replay finds the violation.
 //!
-//! See P13 in `docs/CHECKER.md`.
+//! See P13 in `docs/sim/checker.md`.
 
 use crate::history::{ErrorCode, Op, Reply};
 use crate::model::{PathId, Paths, SessionIndex};

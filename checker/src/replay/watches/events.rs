@@ -1,6 +1,6 @@
 //! Looks up the events, recorded during the replay, on which watches fire.
 //!
-//! See P10 to P12 in `docs/CHECKER.md`.
+//! See P10 to P12 in `docs/sim/checker.md`.
 
 use super::registration::{Notification, Scope, Trigger, Triggers, WatchKey};
 use crate::history::{Body, EventType, Op, SessionEvent, WatchMode};

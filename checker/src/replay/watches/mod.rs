@@ -15,7 +15,7 @@
 //! | `notification` | checks a notification |
 //! | `reconnect` | new connections, and watches registered again by setWatches |
 //!
-//! See P10 to P12 and P20 in `docs/CHECKER.md`.
+//! See P10 to P12 and P20 in `docs/sim/checker.md`.
 
 mod connection;
 mod events;

@@ -1,7 +1,7 @@
 //! Checks a notification: which watch it is for, which change caused it, and whether it came in
 //! time.
 //!
-//! See P10 to P12 and P20 in `docs/CHECKER.md`.
+//! See P10 to P12 and P20 in `docs/sim/checker.md`.
 
 use super::connection::EarlyNotification;
 use super::registration::{NodeExistence, Notification, Trigger, Unexpected, keys_seeing};

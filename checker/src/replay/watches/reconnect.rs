@@ -1,6 +1,6 @@
 //! New connections, and watches that the client registers again with setWatches.
 //!
-//! See P10 and P12 in `docs/CHECKER.md`.
+//! See P10 and P12 in `docs/sim/checker.md`.
 
 use super::connection::{Connection, EarlyNotification};
 use super::registration::{NodeExistence, Origin, Scope, WatchKey, keys_seeing};

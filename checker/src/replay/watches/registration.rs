@@ -10,7 +10,7 @@
 //! those servers a newer watch may have replaced an older one, so the older watch is no longer
 //! required to fire.
 //!
-//! See P10 to P12 in `docs/CHECKER.md`, and ZOOKEEPER-4466.
+//! See P10 to P12 in `docs/sim/checker.md`, and ZOOKEEPER-4466.
 
 use crate::history::{EventType, WatchKind, WatchMode};
 use crate::model::{AclId, PathId};

@@ -299,7 +299,7 @@ fn block<'a>(document: &'a str, kind: &str) -> &'a str {
 
 #[test]
 fn guide_matches_the_actual_output() {
-    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/CHECKER.md");
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/sim/checker.md");
     let guide = fs::read_to_string(guide).unwrap();
     let directory = TempDir::new();
     directory.file("lost.jsonl", block(&guide, "jsonl"));

@@ -138,7 +138,7 @@ fn keys_of(guide: &str, row: &str) -> Vec<String> {
 
 #[test]
 fn json_has_the_documented_keys() {
-    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/CHECKER.md");
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/sim/checker.md");
     let guide = fs::read_to_string(guide).unwrap();
     let guide = guide.split_once("### As JSON").unwrap().1;
     let wrong = file("wrong.jsonl", older());

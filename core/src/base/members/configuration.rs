@@ -4,7 +4,7 @@
 //! configuration has one. A *draft* is a configuration that has not been proposed yet. A member's
 //! *line* is its `server.N` line, and its *file* is its `zoo.cfg`.
 //!
-//! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd:
+//! `docs/internals/zab.md` has the safety argument. In Raft: section 6, joint consensus. In etcd:
 //! `quorum.JointConfig`.
 
 use super::{Member, Members, Roles};
@@ -267,7 +267,7 @@ impl Configuration {
         self.lines().text(self.version)
     }
 
-    /// Encodes the configuration as described in `docs/FORMATS.md`.
+    /// Encodes the configuration as described in `docs/internals/formats.md`.
     pub fn write(&self, out: &mut Writer) {
         out.long(self.zxid.to_wire());
         out.long(self.version.to_wire());

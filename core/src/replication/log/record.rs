@@ -2,7 +2,7 @@
 //!
 //! The checksum in a record's header covers its segment and offset as well as its zxid and length.
 //! A misdirected write is therefore detected both where it landed and at its intended position,
-//! which holds stale bytes (row D13 of the fault model in `docs/SIMULATION.md`).
+//! which holds stale bytes (row D13 of the fault model in `docs/sim/overview.md`).
 //!
 //! The header also holds `synced_upto`, the offset up to which the segment was durable when the
 //! record was written. A record that is missing before that offset was therefore corrupted, not
@@ -209,7 +209,7 @@ mod tests {
         assert!((0..RECORD_HEADER_BYTES).all(|n| header(&bytes[..n], PLACE).is_none()));
     }
 
-    /// A release that departs from `docs/FORMATS.md` cannot read existing logs.
+    /// A release that departs from `docs/internals/formats.md` cannot read existing logs.
     #[test]
     fn a_record_has_the_documented_format() {
         let magic = &b"1RKG"[..];

@@ -8,8 +8,8 @@
 //! Invariants: a snapshot is the tree at the moment it was opened; one step visits a limited number
 //! of nodes; [`TreeLoader`] accepts only nodes that form a tree with the expected digest.
 //!
-//! The layout of a node is in `docs/FORMATS.md`. (ZooKeeper's own snapshots are fuzzy, not
-//! point-in-time.)
+//! The layout of a node is in `docs/internals/formats.md`. (ZooKeeper's own snapshots are fuzzy,
+//! not point-in-time.)
 
 use super::node::{Node, StoredStat};
 use super::{AclList, DataTree, path};

@@ -36,6 +36,6 @@ spec:
     | replace "job=\"gamekeeper\"" (printf "job=%q" $job)
     | replace "{severity:" (printf "{namespace: %q, severity:" .Release.Namespace)
     | replace "26 * 3600" (printf "%v * 3600" .Values.backup.maxAgeHours)
-    | replace "docs/RUNBOOKS.md" .Values.monitoring.runbookUrl
+    | replace "docs/operating/runbooks.md" .Values.monitoring.runbookUrl
     | fromYaml | toYaml | nindent 2 }}
 {{- end }}

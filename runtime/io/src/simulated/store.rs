@@ -201,9 +201,9 @@ impl Store {
         Ok(())
     }
 
-    /// Simulates a failed sync (row D5 of the fault model in `docs/SIMULATION.md`): `keeps` decides
-    /// whether each pending change is kept or dropped. Afterwards no change is pending, and the
-    /// live bytes are unchanged.
+    /// Simulates a failed sync (row D5 of the fault model in `docs/sim/overview.md`): `keeps`
+    /// decides whether each pending change is kept or dropped. Afterwards no change is pending, and
+    /// the live bytes are unchanged.
     pub fn fail_sync(
         &mut self,
         name: &str,

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The length of one slot of the high-water mark (`docs/FORMATS.md`).
+/// The length of one slot of the high-water mark (`docs/internals/formats.md`).
 const MARK_SLOT_BYTES: u64 = 56;
 
 /// False for unfinished files and for an operator's files, such as `log.1.json` or `mark.bak`.

@@ -1,4 +1,4 @@
-//! The section "What clients observe" of `docs/GUARANTEES.md`.
+//! The section "What clients observe" of `docs/server/guarantees.md`.
 //!
 //! The inputs are the scenario, the causes, what the clients recorded, and the times of commits. No
 //! condition depends on a server's role or other state, so a server cannot excuse itself by being

@@ -2,8 +2,8 @@
 //! transaction. A copy is a log record with the committed payload, or an intact snapshot at that
 //! zxid or a later one, on any member's disk.
 //!
-//! Files are recognised by their content, according to `docs/FORMATS.md`, so a server may keep a
-//! copy under any name that is not temporary.
+//! Files are recognised by their content, according to `docs/internals/formats.md`, so a server may
+//! keep a copy under any name that is not temporary.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;

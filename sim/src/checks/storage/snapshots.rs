@@ -16,7 +16,7 @@ use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event};
 use gamekeeper_core::server::Output;
 
-/// See `snapCount` in `docs/CONFIGURATION.md`.
+/// See `snapCount` in `docs/operating/configuration.md`.
 const SNAPSHOT_DELAY_MAX: u64 = 10;
 
 #[derive(Default)]

@@ -5,7 +5,7 @@
 //! that it was removed. To the rest of the protocol, an exclusion looks like a partition.
 //!
 //! Invariant: a server is excluded only after its removal is committed, so no quorum needs it.
-//! `docs/ZAB.md` explains each exception.
+//! `docs/internals/zab.md` explains each exception.
 
 use crate::base::{ServerId, Zxid};
 use crate::replication::zab::messages::status::{PeerState, Status};

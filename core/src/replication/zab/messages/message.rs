@@ -1,7 +1,7 @@
 //! The messages between servers. They correspond to ZooKeeper's, but have their own encoding
 //! ([`super::wire`]).
 //!
-//! `docs/ZAB.md` describes when each is sent and what must be durable first.
+//! `docs/internals/zab.md` describes when each is sent and what must be durable first.
 
 use super::status::Status;
 use crate::base::time::Mono;

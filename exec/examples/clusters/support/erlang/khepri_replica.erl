@@ -11,7 +11,7 @@ start() ->
 
 setup() ->
     [ok = erpc:call(Node, khepri_cluster, join, [store, node()]) || Node <- frontend:servers() -- [node()]],
-    %% Otherwise, a kill in the next 500 ms makes Ra forget the member; see docs/FOUND.md.
+    %% Otherwise, a kill in the next 500 ms makes Ra forget the member; see docs/sim/found.md.
     [ok = erpc:call(Node, dets, sync, [ra_khepri_directory_reverse]) || Node <- frontend:servers()],
     ok.
 

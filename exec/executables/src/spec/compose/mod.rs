@@ -1,4 +1,4 @@
-//! Translates a Compose project into a [`SystemSpec`]. `docs/COMPOSE.md` is the guide.
+//! Translates a Compose project into a [`SystemSpec`]. `docs/exec/compose.md` is the guide.
 //!
 //! Each replica of a service becomes one machine. A key is implemented, listed as having no effect,
 //! or rejected; none is ignored silently.

@@ -1,4 +1,5 @@
-//! File names and formats as `docs/FORMATS.md` describes them, and the check for leaked files.
+//! File names and formats as `docs/internals/formats.md` describes them, and the check for leaked
+//! files.
 
 use crate::base::disk::DiskOp;
 use crate::base::ids::Zxid;

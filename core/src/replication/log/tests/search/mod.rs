@@ -1,8 +1,8 @@
-//! A seeded search of the store alone; `docs/SIMULATION.md` has its commands.
+//! A seeded search of the store alone; `docs/sim/overview.md` has its commands.
 //!
 //! A *life* is one process, from its start to its crash, with random commands and faults. A *path*
 //! is a sequence of lives on one disk, with one seed for each. The checks use only the store's
-//! interface and `docs/FORMATS.md`, so that they do not share a mistake with the store.
+//! interface and `docs/internals/formats.md`, so that they do not share a mistake with the store.
 //!
 //! | module | content |
 //! |---|---|
