@@ -1,7 +1,7 @@
 //! Gamekeeper in the deterministic simulator: one seed is one run of a whole ensemble.
 //!
 //! [`Gamekeeper`] is the system under test for `gamekeeper_runner`, and [`testing`] runs your own
-//! client code in it. `docs/sim/overview.md` is the manual.
+//! client code in it. `docs/sim/` is the manual.
 //!
 //! Each of these layers imports only those before it. The other modules connect them to the runner.
 //!

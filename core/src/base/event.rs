@@ -56,7 +56,7 @@ pub enum DiskCondition {
     /// Nothing is lost: every promised epoch and every acknowledged record is present.
     Intact,
     /// The directory is empty or holds only imported data: a new server, or a wiped disk (rows D15,
-    /// D16 of the fault model in `docs/sim/overview.md`).
+    /// D16 in `docs/sim/fault-model.md`).
     Empty,
     /// A record that was durable is corrupt (rows D10, D11, D13, D14). The server has a new incarnation, and
     /// cannot vote until a reconfiguration admits it.

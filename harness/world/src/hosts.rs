@@ -1,6 +1,6 @@
 //! [`World`], the interface through which a simulation creates, starts and kills hosts.
 //!
-//! Rows D1 and D2 are those of the fault model in `docs/sim/overview.md`.
+//! Rows D1 and D2 are those of `docs/sim/fault-model.md`.
 
 use super::clock::HostClock;
 use super::conn::Net;

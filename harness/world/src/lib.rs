@@ -3,13 +3,13 @@
 //! Hosts run the production code of servers and clients, which is generic over
 //! `gamekeeper_runtime::Runtime`; [`SimRuntime`] implements that trait. madsim provides tasks,
 //! nodes and virtual time, and intercepts clocks, random numbers and threads. Network, disks and
-//! clocks are implemented here, with all their faults. `docs/sim/overview.md` describes what is
+//! clocks are implemented here, with all their faults. `docs/sim/fault-model.md` describes what is
 //! simulated.
 //!
 //! Two terms are used throughout. The *conductor* is the main task of a run: it runs outside of all
 //! hosts, and starts hosts and injects faults. *True time* is the simulator's virtual time, as
 //! opposed to the drifting clocks that processes read. "Row D1" and similar references are to the
-//! fault model in `docs/sim/overview.md`.
+//! fault model in `docs/sim/fault-model.md`.
 //!
 //! A world runs on one thread. Every random choice depends only on the seed and on what is being
 //! chosen. A process that was killed can no longer read, write or start anything.

@@ -15,7 +15,7 @@
 //!
 //! After an `Err` of `Sync` or `Write` the bytes on disk are unknown. The caller must not retry the
 //! sync and must not acknowledge the record (rows D5 and D6 of the fault model in
-//! `docs/sim/overview.md`).
+//! `docs/sim/fault-model.md`).
 
 use bytes::Bytes;
 use thiserror::Error;

@@ -2,7 +2,7 @@
 //!
 //! The simulator corrupts a log record only if a later record of the same segment proves that it
 //! was durable, that is, if the `synced_upto` field of the later record is past the end of the
-//! earlier one (rows D10 and D13 of the fault model in `docs/sim/overview.md`). Without such proof,
+//! earlier one (rows D10 and D13 in `docs/sim/fault-model.md`). Without such proof,
 //! corruption is indistinguishable from a torn last write (row D14).
 //!
 //! Segments are parsed according to `docs/internals/formats.md`, independently of the server's

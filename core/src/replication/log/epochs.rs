@@ -3,7 +3,7 @@
 //! While the store runs, the two copies are overwritten sequentially, the second only after the
 //! first is durable, so a power loss corrupts at most one of them. Both are durable before
 //! [`LogEvent::EpochsDurable`], so one corrupt copy loses no promise (row D12 of the fault model in
-//! `docs/sim/overview.md`). The second file is created only after the first is durable, so its
+//! `docs/sim/fault-model.md`). The second file is created only after the first is durable, so its
 //! existence proves that promises were made.
 //!
 //! In ZooKeeper: the files `acceptedEpoch` and `currentEpoch`.

@@ -1,7 +1,7 @@
 //! The high-water mark: a small file that records how far the log was durable.
 //!
 //! The mark is written with a delay, so it is a lower bound: a log that ends before it has lost its
-//! tail (row D14 of the fault model in `docs/sim/overview.md`), but a log that reaches it may still
+//! tail (row D14 in `docs/sim/fault-model.md`), but a log that reaches it may still
 //! lack records. The file has two slots, a page apart, that are written alternately. A truncation
 //! need not update the mark, because every truncation starts a new segment, and recovery ignores a
 //! mark that points into a segment that is no longer active.

@@ -8,7 +8,7 @@
 //! Invariants: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
 //! Recovery keeps every record whose sync returned. To distinguish a corrupt log from a torn tail,
 //! it relies on other records and files that prove how far the log was durable, never on a
-//! heuristic (rows D1 to D16 of the fault model in `docs/sim/overview.md`).
+//! heuristic (rows D1 to D16 in `docs/sim/fault-model.md`).
 //!
 //! Each module depends only on those above it in the table. The file formats are in
 //! `docs/internals/formats.md`.

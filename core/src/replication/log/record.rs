@@ -2,7 +2,7 @@
 //!
 //! The checksum in a record's header covers its segment and offset as well as its zxid and length.
 //! A misdirected write is therefore detected both where it landed and at its intended position,
-//! which holds stale bytes (row D13 of the fault model in `docs/sim/overview.md`).
+//! which holds stale bytes (row D13 in `docs/sim/fault-model.md`).
 //!
 //! The header also holds `synced_upto`, the offset up to which the segment was durable when the
 //! record was written. A record that is missing before that offset was therefore corrupted, not

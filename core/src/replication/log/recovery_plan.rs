@@ -7,7 +7,7 @@
 //! | the walk stops | meaning |
 //! |---|---|
 //! | in a closed segment before its end | corruption: a segment is closed only when it is durable |
-//! | in the active segment, and more is proven to have been durable | corruption (row D3 of the fault model in `docs/sim/overview.md`) |
+//! | in the active segment, and more is proven to have been durable | corruption (row D3 in `docs/sim/fault-model.md`) |
 //! | in the active segment, at unreadable bytes | corruption: unreadable is not the same as torn |
 //! | in the active segment, otherwise | the end of the log: nothing after it was reported durable, so it is removed |
 //! | anywhere, but the snapshot covers what is missing | harmless: continue after the gap |

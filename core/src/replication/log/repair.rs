@@ -3,9 +3,9 @@
 //! Every start creates a new active segment and copies into it the records that are not proven to
 //! be durable. Such records may exist only in the page cache, because the previous process crashed
 //! before it synced them, or because the sync failed (rows D1 and D5 of the fault model in
-//! `docs/sim/overview.md`). Syncing the old file again would prove nothing, because after a failed
-//! sync the kernel marks the pages clean although the disk has the old bytes. The same applies to
-//! the epoch files and the high-water mark, so they are rewritten too. The steps are:
+//! `docs/sim/fault-model.md`). Syncing the old file again would prove nothing, because after a
+//! failed sync the kernel marks the pages clean although the disk has the old bytes. The same
+//! applies to the epoch files and the high-water mark, so they are rewritten too. The steps are:
 //!
 //! 1. Delete the temporary files of earlier processes, and the zeroes at the end of the log. On a
 //!    full disk they may occupy the space that the other steps need.

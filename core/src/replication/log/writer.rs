@@ -10,7 +10,7 @@
 //! Invariants: everything before the active segment's `active_end` is durable; a failed sync is
 //! never retried; a batch that failed on a full disk is rewritten only into a new segment, so
 //! nothing relies on the pages of the failed attempt (rows D5 to D7 of the fault model in
-//! `docs/sim/overview.md`).
+//! `docs/sim/fault-model.md`).
 
 use super::interface::{LogCommand, LogEvent, StoreConfig, StoreError, StoreOut};
 use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};

@@ -3,7 +3,7 @@
 //!
 //! At most f voters are corrupt at any time, where f is the number of failures that the ensemble
 //! tolerates. A quorum therefore always has intact disks, and no zxid is corrupt on more than f
-//! voters (rows D10, D11 and D13 of the fault model in `docs/sim/overview.md`).
+//! voters (rows D10, D11 and D13 in `docs/sim/fault-model.md`).
 //!
 //! A server has at most one corruption in its log, one in its snapshots and one in its epoch
 //! records. One of the two epoch records therefore stays intact (row D12). The limit also keeps a

@@ -1,6 +1,6 @@
 //! The interface between the nemesis and its target: the simulated world, or a recorder in tests.
 //!
-//! D5, D10 and so on are rows of the fault model in `docs/sim/overview.md`.
+//! D5, D10 and so on are rows in `docs/sim/fault-model.md`.
 
 use crate::plan::{CrashPoint, KillMode, PlannedFault};
 use gamekeeper_reports::rundir::Injection;

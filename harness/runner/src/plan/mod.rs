@@ -4,7 +4,7 @@
 //! Times count from the start of the fault phase. A target such as `leader` is resolved when the
 //! fault is injected, so removing one fault from a plan does not change the others.
 //!
-//! The rows (D1 to D16) are those of the fault model in `docs/sim/overview.md`. Faults outside the
+//! The rows (D1 to D16) are those of `docs/sim/fault-model.md`. Faults outside the
 //! model exist for negative scenarios and are never generated.
 
 pub mod generate;

@@ -3,7 +3,7 @@
 //! All methods apply to the first directory that a host opened. Corruption changes durable bytes
 //! immediately, whereas an I/O error is armed: it makes the next matching operation fail.
 //!
-//! "Row D7" and similar references are to the fault model in `docs/sim/overview.md`.
+//! "Row D7" and similar references are to the fault model in `docs/sim/fault-model.md`.
 
 use super::{Armed, Directory, DiskFault};
 use crate::conn::Env;

@@ -3,7 +3,7 @@
 //! A disk has no task of its own. Each operation has a completion time, and any access to the disk
 //! first applies, in order, all operations whose time has passed. Completion times refer to the
 //! disk's own clock, which stops while the disk is stuck. A directory outlives the processes of its
-//! host; rows D1 and D2 of the fault model in `docs/sim/overview.md` define which unsynced data
+//! host; rows D1 and D2 in `docs/sim/fault-model.md` define which unsynced data
 //! survives.
 //!
 //! A *lane* is a queue of operations that take effect in order; different lanes are independent.

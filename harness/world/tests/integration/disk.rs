@@ -1,4 +1,4 @@
-//! The disk faults, by row of the fault model (section "Fault model" of `docs/sim/overview.md`).
+//! The disk faults, by row of the fault model (`docs/sim/fault-model.md`).
 
 use bytes::Bytes;
 use gamekeeper_io::time::NS_PER_MS;

@@ -1,4 +1,4 @@
-//! Known pitfalls of simulations like this one; see section "Traps" of `docs/sim/overview.md`.
+//! Known pitfalls of simulations like this one.
 
 use gamekeeper_io::Mono;
 use gamekeeper_io::time::NS_PER_MS;

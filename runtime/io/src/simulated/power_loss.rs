@@ -1,5 +1,5 @@
 //! The effect of a power loss on unsynced data (rows D2, D3, D4, D9 of the fault model in
-//! `docs/sim/overview.md`).
+//! `docs/sim/fault-model.md`).
 //!
 //! Each pending write is kept, dropped, or torn at sector boundaries. A dropped write may still
 //! have extended the file, with zeros or random bytes. The length may also lag behind the data.

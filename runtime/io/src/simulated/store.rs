@@ -201,7 +201,7 @@ impl Store {
         Ok(())
     }
 
-    /// Simulates a failed sync (row D5 of the fault model in `docs/sim/overview.md`): `keeps`
+    /// Simulates a failed sync (row D5 in `docs/sim/fault-model.md`): `keeps`
     /// decides whether each pending change is kept or dropped. Afterwards no change is pending, and
     /// the live bytes are unchanged.
     pub fn fail_sync(

@@ -1,7 +1,7 @@
 //! `FailedSyncHalts`: a server halts as soon as a sync of its directory fails, whatever the error.
 //!
 //! Its new names are not durable, and the volume may fail every write until it is remounted (row
-//! D5 of the fault model in `docs/sim/overview.md`).
+//! D5 in `docs/sim/fault-model.md`).
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;

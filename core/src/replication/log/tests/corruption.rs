@@ -1,5 +1,5 @@
 //! Corruption of durable data, byte by byte (rows D10 to D16 of the fault model in
-//! `docs/sim/overview.md`).
+//! `docs/sim/fault-model.md`).
 
 use super::fixture::Action::*;
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};

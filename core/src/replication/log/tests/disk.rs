@@ -1,7 +1,7 @@
 //! A disk for the store's tests, on which a chosen operation fails or is followed by a power loss.
 //!
 //! A failed file sync keeps, drops or tears (by 512-byte sector) the writes that were not durable, and a
-//! later sync has nothing left to write (row D5 of the fault model in `docs/sim/overview.md`).
+//! later sync has nothing left to write (row D5 in `docs/sim/fault-model.md`).
 //! Time, and power loss within one operation, are not simulated.
 
 use crate::base::disk::{DiskError, DiskOp, DiskSpace, DiskValue, Volume};

@@ -1,4 +1,4 @@
-//! Full disks and denied access (rows D6 and D7 of the fault model in `docs/sim/overview.md`).
+//! Full disks and denied access (rows D6 and D7 in `docs/sim/fault-model.md`).
 
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};
 use crate::base::event::DiskCondition;

@@ -1,4 +1,4 @@
-//! A seeded search of the store alone; `docs/sim/overview.md` has its commands.
+//! A seeded search of the store alone; `docs/sim/store-search.md` has its commands.
 //!
 //! A *life* is one process, from its start to its crash, with random commands and faults. A *path*
 //! is a sequence of lives on one disk, with one seed for each. The checks use only the store's
