@@ -13,8 +13,16 @@ list_shell_scripts() {
 }
 
 mdbook build docs
-# Links are checked in the Markdown sources, because some point to repository files outside the book.
-lychee --offline --include-fragments --no-progress ./*.md {ci,exec,exec/examples{,/clusters,/compose,/libraries,/stores},harness,scenarios}/README.md 'docs/**/*.md'
+# In the built book, a link that leaves docs/ is dead. Write such a target as a plain path.
+lychee --offline --include-fragments --no-progress --root-dir "$PWD/target/book" 'target/book/**/*.html'
+git ls-files -z '*.md' | xargs -0 lychee --offline --include-fragments --no-progress
+# Messages, comments and scripts name pages too.
+git grep -InoP '\w+://\S+(*SKIP)(*FAIL)|\bdocs/[\w/.-]+\.md\b' | while IFS=: read -r file line page; do
+    [ -f "$page" ] || {
+        echo "repository.sh: $file:$line names $page, which does not exist" >&2
+        exit 1
+    }
+done
 actionlint .github/workflows/*.yml
 scheduled=$(sed -n 's/^ *- parts: \([^#]*\).*/\1/p' .github/workflows/weekly.yml | xargs -n 1 | sort)
 diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" || {
