@@ -28,7 +28,6 @@ jobs:
           # Simulator
           - parts: logless determinism
           - parts: zab
-          - parts: coverage
           - parts: speed
           - parts: published porcupine page
           - parts: mutants

@@ -27,13 +27,6 @@ run_zab() {
     step searches "${test[@]}" --ignored --show-output --exact "${searches[@]:0:$(scaled ${#searches[@]} 1)}"
 }
 
-part coverage "List the lines of core that generated seeds do not execute"
-run_coverage() {
-    install_packages python3
-    step coverage ci/simulator/coverage.py --seeds "$(seed_range 0 1000 1)" --out "$reports/coverage"
-    publish coverage
-}
-
 part speed "Compare the speed of sim with last week's commit, and check how core scales"
 run_speed() {
     install_packages python3
