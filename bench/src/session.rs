@@ -15,6 +15,8 @@ use tokio::net::TcpStream;
 
 /// The session timeout, and the longest wait for a server.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest time between two requests. The session sends no pings, so it could otherwise expire.
+pub const IDLE_MAX: Duration = Duration::from_secs(10);
 const READ_BYTES: usize = 16 << 10;
 
 pub struct Session {
@@ -26,7 +28,7 @@ pub struct Session {
 struct Sent {
     xid: i32,
     op: OpCode,
-    at: Instant,
+    due: Instant,
 }
 
 impl Session {
@@ -57,20 +59,25 @@ impl Session {
 
     /// Queues a request, which is written when [`Session::receive`] next has to wait.
     pub fn send(&mut self, request: &Request) {
+        self.send_due(request, Instant::now());
+    }
+
+    /// Queues a request whose latency counts from `due`.
+    pub fn send_due(&mut self, request: &Request, due: Instant) {
         // Negative xids are reserved.
         self.last_xid = self.last_xid % i32::MAX + 1;
         self.connection.send(&request.frame(self.last_xid));
         self.in_flight.push_back(Sent {
             xid: self.last_xid,
             op: request.op(),
-            at: Instant::now(),
+            due,
         });
     }
 
-    /// Waits for the reply to the oldest request in flight.
+    /// Waits for the reply to the oldest request in flight. This method is cancel safe.
     pub async fn receive(&mut self) -> Result<Reply> {
-        let sent = self.in_flight.pop_front().expect("a request in flight");
         let frame = self.connection.receive().await?;
+        let sent = self.in_flight.pop_front().expect("a request in flight");
         let header = ReplyHeader::from_slice(&frame).map_err(Error::other)?;
         if header.xid != sent.xid {
             let message = format!("expected a reply to xid {}, got {}", sent.xid, header.xid);
@@ -81,7 +88,7 @@ impl Session {
         Ok(Reply {
             op: sent.op,
             code,
-            latency: sent.at.elapsed(),
+            latency: sent.due.elapsed(),
             frame,
         })
     }
@@ -107,6 +114,14 @@ impl Reply {
         let mut reader = Reader::new(&self.frame);
         ReplyHeader::read(&mut reader).ok()?;
         Some(reader.string().ok()?.into_owned())
+    }
+
+    /// True if the server has applied a `multi`. The header of a failed one may report success,
+    /// but each of its results then has the type `Error`.
+    pub fn is_successful_multi(&self) -> bool {
+        let mut reader = Reader::new(&self.frame);
+        let first_type = ReplyHeader::read(&mut reader).and_then(|_| reader.int());
+        self.code == ErrorCode::Ok && first_type.is_ok_and(|op| op != OpCode::Error.to_wire())
     }
 
     /// Returns the latency of the request, or an error if the request failed.
