@@ -9,23 +9,31 @@ TITLES = {3: "Three servers", 1: "One server"}
 
 def format_tables(results):
     parts = [results["conditions"] + "\n"]
-    names = systems(results["rows"][0])
     for size, title in TITLES.items():
-        header = [
-            title,
-            *(f"{s}, requests/s" for s in names),
-            "Ratio",
-            "Range",
-            *(f"{s}, p50 / p99 in ms" for s in names),
-        ]
-        lines = [
-            [*format_throughput(row), format_range(row), *(format_latency(row[system]) for system in names)]
-            for row in select(results, size)
-        ]
-        if lines:
-            parts.append(format_table(header, lines))
-            parts.append(format_cpu_table(title, select(results, size)))
+        if rows := select(results, size):
+            parts += [format_throughput_table(title, rows), format_cpu_table(title, rows)]
+    large_tree = results["large_tree"]
+    if large_tree["rows"]:
+        parts.append(large_tree["conditions"] + "\n")
+    for size, title in TITLES.items():
+        if rows := select(large_tree, size):
+            parts.append(format_large_tree_table(title, rows))
     return "\n".join(parts)
+
+
+def format_throughput_table(title, rows):
+    names = systems(rows[0])
+    header = [
+        title,
+        *(f"{system}, requests/s" for system in names),
+        "Ratio",
+        "Range",
+        *(f"{system}, p50 / p99 in ms" for system in names),
+    ]
+    lines = [
+        [*format_throughput(row), format_range(row), *(format_latency(row[system]) for system in names)] for row in rows
+    ]
+    return format_table(header, lines)
 
 
 def format_cpu_table(title, rows):
@@ -38,9 +46,36 @@ def format_cpu_table(title, rows):
     return format_table(header, lines)
 
 
+def format_large_tree_table(title, rows):
+    columns = [format_large_tree_column(row) for row in rows]
+    lines = [[label, *(column[label] for column in columns)] for label in columns[0]]
+    return format_table([f"{title}, large tree", *(row["system"] for row in rows)], lines)
+
+
+def format_large_tree_column(row):
+    """Returns the cells of one system, by their labels."""
+    cells = {
+        "Latency, p50 / p99 / p99.9 in ms": format_latency([row], ["p50_us", "p99_us", "p999_us"]),
+        "Send lag, p50 / p99 in ms": format_latency([row], ["send_lag_p50_us", "send_lag_p99_us"]),
+        "Achieved requests/s": format_number(row["per_second"], digits=3),
+        "`snapCount`": f"{row['snap_count']:,}",
+        "Complete snapshots per server": format_span(row["snapshots"]),
+        "Resident memory per server in MiB": format_span(row["resident_mib"]),
+    }
+    if "failover_seconds" in row:
+        cells["First write after the leader is killed, in s"] = format_number(row["failover_seconds"], digits=2)
+    cells["First write after a full restart, in s"] = format_number(row["restart_seconds"], digits=2)
+    return cells
+
+
+def format_span(values):
+    low, high = format_number(min(values), digits=3), format_number(max(values), digits=3)
+    return low if low == high else f"{low}–{high}"
+
+
 def format_chart(results):
     """Returns a bar chart of the first table, in which every bar of the rival has the same length."""
-    first = results["rows"][0]
+    first = max(results["rows"], key=lambda row: row["servers"])
     rows, rival = select(results, first["servers"]), systems(first)[1]
     width, left, top, row_height, longest_bar = 760, 220, 56, 46, 390
     height = top + row_height * len(rows) + 6
@@ -104,8 +139,8 @@ def format_range(row):
     return f"{min(ratios):.2f}–{max(ratios):.2f}"
 
 
-def format_latency(rounds):
-    return " / ".join(format_number(median_of(rounds, key) / 1000, digits=2) for key in ["p50_us", "p99_us"])
+def format_latency(rounds, keys=("p50_us", "p99_us")):
+    return " / ".join(format_number(median_of(rounds, key) / 1000, digits=2) for key in keys)
 
 
 def format_number(value, digits):

@@ -7,7 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from compare import WORKLOADS, run, start_ensemble
+from compare import WORKLOADS, run
+from ensemble import BenchError, start_ensemble
 
 
 def main():
@@ -30,4 +31,7 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except BenchError as error:
+        sys.exit(f"train.py: {error}")
