@@ -1,30 +1,42 @@
 #!/usr/bin/env python3
-"""Measures the CPU time that `gamekeeper import` takes for a million znodes, and fails above 3 s.
+"""Checks the CPU time and the memory that `gamekeeper import` takes for a million znodes.
 
 usage: ci/server/import-speed.py GAMEKEEPER [DIR]
 
 GAMEKEEPER is a release build. The input has the layout of an Apache ZooKeeper data directory: a
 snapshot of 1,000 directories with 1,000 znodes of 100 bytes each, whose children are not sorted,
 and a preallocated log of 100,000 transactions. It is generated in DIR, and reused if it exists there.
+
+Both limits are ratios, so they do not depend on the machine's speed:
+
+* CPU time, relative to an export of the imported tree. Both commands read, build and write that tree, but only the
+  import replays ZooKeeper's log. This catches a replay that scans the tree, or recomputes its digest, per transaction.
+* Peak memory, relative to the snapshot's size. This catches a replay that copies or indexes every znode, instead of
+  those that the log names.
 """
 
+import os
 import random
-import resource
-import shutil
 import struct
-import subprocess
 import sys
 import tempfile
 import zlib
+from collections import namedtuple
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
+from statistics import median
 
-CPU_SECONDS_MAX = 3
+# The measured ratios are 0.4 and 2.7. A faster export also raises the first, and then needs a new limit.
+CPU_RATIO_MAX = 0.6
+MEMORY_RATIO_MAX = 3.1
 RUNS = 3
 DIRECTORIES = CHILDREN = 1000
 TRANSACTIONS = 100_000
 SNAPSHOT_ZXID = 2_000_000
 DATA = b"x" * 100
 CREATE, DELETE, SET_DATA = 1, 2, 5
+SNAPSHOT_FILE = f"snapshot.{SNAPSHOT_ZXID:x}"
+Usage = namedtuple("Usage", "cpu_seconds peak_bytes")
 
 
 def buffer(content):
@@ -74,29 +86,48 @@ def log(rng):
     return b"".join(parts).ljust(64 << 20, b"\0")
 
 
-def cpu_seconds():
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+def generate(source):
+    rng = random.Random(1)
+    source.mkdir(parents=True)
+    (source / SNAPSHOT_FILE).write_bytes(snapshot(rng))
+    (source / f"log.{SNAPSHOT_ZXID + 1:x}").write_bytes(log(rng))
+
+
+def run(gamekeeper, command, *arguments):
+    """Runs a command of `gamekeeper`, and returns its resource usage."""
+    _, status, usage = os.wait4(os.posix_spawnp(gamekeeper, [gamekeeper, command, *arguments], os.environ), 0)
+    if status:
+        sys.exit(f"import-speed.py: gamekeeper {command} exited with code {os.waitstatus_to_exitcode(status)}")
+    return Usage(usage.ru_utime + usage.ru_stime, usage.ru_maxrss * 1024)
+
+
+def check(figure, ratio, reference, limit):
+    """Prints a ratio, and returns whether it is within its limit."""
+    verdict = "ok" if ratio <= limit else "FAIL"
+    print(f"import of a million znodes, {figure}: {ratio:.2f} times {reference}, limit {limit}: {verdict}")
+    return ratio <= limit
 
 
 def measure(gamekeeper, work):
     source, config = work / "version-2", work / "zoo.cfg"
     if not source.exists():
-        rng = random.Random(1)
-        source.mkdir(parents=True)
-        (source / f"snapshot.{SNAPSHOT_ZXID:x}").write_bytes(snapshot(rng))
-        (source / f"log.{SNAPSHOT_ZXID + 1:x}").write_bytes(log(rng))
-    config.write_text(f"dataDir={work / 'imported'}\nclientPort=2181\n")
-    times = []
+        # In another process, because a child's `ru_maxrss` starts at the peak of its parent.
+        with ProcessPoolExecutor(1) as executor:
+            executor.submit(generate, source).result()
+    imports, exports = [], []
     for _ in range(RUNS):
-        before = cpu_seconds()
-        subprocess.run([gamekeeper, "import", config, "--from", work], check=True)
-        times.append(cpu_seconds() - before)
-        shutil.rmtree(work / "imported")
-    median = sorted(times)[RUNS // 2]
-    each = ", ".join(f"{seconds:.2f}" for seconds in times)
-    print(f"import of a million znodes, CPU time: median {median:.2f} s ({each}), limit {CPU_SECONDS_MAX} s")
-    return median <= CPU_SECONDS_MAX
+        with tempfile.TemporaryDirectory(dir=work) as output:
+            config.write_text(f"dataDir={output}/imported\nclientPort=2181\n")
+            imports.append(run(gamekeeper, "import", config, "--from", work))
+            # Without the flag, the export rejects data that has never joined an ensemble.
+            exports.append(run(gamekeeper, "export", config, "--to", f"{output}/exported", "--accept-loss"))
+    seconds = median(usage.cpu_seconds for usage in imports)
+    cpu_ratio = seconds / median(usage.cpu_seconds for usage in exports)
+    peak_bytes = median(usage.peak_bytes for usage in imports)
+    memory_ratio = peak_bytes / (source / SNAPSHOT_FILE).stat().st_size
+    is_fast = check(f"CPU time {seconds:.2f} s", cpu_ratio, "an export's", CPU_RATIO_MAX)
+    is_small = check(f"peak memory {peak_bytes >> 20} MiB", memory_ratio, "the snapshot", MEMORY_RATIO_MAX)
+    return is_fast and is_small
 
 
 if __name__ == "__main__":

@@ -76,13 +76,13 @@ run_upgrade() {
     step upgrade e2e upgrade
 }
 
-part imports "Import the files of Apache ZooKeeper, and limit the CPU time for a million znodes"
+part imports "Import the files of Apache ZooKeeper, and limit the relative CPU time and memory for a million znodes"
 run_imports() {
     install_apache libsnappy-java
     build_release
     SEED=$first step imports e2e import
     step import-speed ci/server/import-speed.py "$target/release/gamekeeper"
-    publish import-speed 'CPU time'
+    publish import-speed 'import of a million znodes'
 }
 
 part takeover "Take over Apache ZooKeeper ensembles while clients write, and kill a server at each step"
