@@ -15,7 +15,7 @@ import time
 import pytest
 import yaml
 
-from .ensemble import TARGET
+from .ensemble import GAMEKEEPER, TARGET
 
 pytestmark = pytest.mark.weekly
 
@@ -148,15 +148,16 @@ def test_a_log_in_the_data_volume_is_not_moved_to_an_anonymous_volume(host):
     assert Container(host, ["/data"], ZOO_DATA_LOG_DIR="/data").has_write()
 
 
-def test_zookeeper_data_is_taken_over_only_on_request(host, binary):
+def test_zookeeper_data_is_taken_over_only_on_request(host):
     cfg = host.directory / "zoo.cfg"
     cfg.write_text(f"dataDir={host.volume('/data')}\ndataLogDir={host.volume('/datalog')}\nclientPort=2181\n")
     java = ["java", "-Dzookeeper.admin.enableServer=false", "-cp", "/usr/share/java/zookeeper.jar"]
     apache = host.spawn("zk1", [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain", cfg])
     Container(host, name="client", command="zkCli.sh -server zk1 -waitforconnection create /kept".split()).output()
     cfg.write_text(cfg.read_text() + "gamekeeper.takeover=true\n")
-    assert "set admin.enableServer in" in subprocess.run([binary, "check", cfg], capture_output=True, text=True).stderr
-    assert host.spawn("zk1", [binary, "status", cfg]).wait() == 1
+    check = subprocess.run([GAMEKEEPER, "check", cfg], capture_output=True, text=True)
+    assert "set admin.enableServer in" in check.stderr
+    assert host.spawn("zk1", [GAMEKEEPER, "status", cfg]).wait() == 1
     apache.kill()
     apache.wait()
     for volumes in (BOTH, ["/data"], ["/datalog"]):

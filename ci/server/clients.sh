@@ -52,6 +52,11 @@ suite() { # SERVERS FIRST_PORT EXCLUDED_TESTS [PYTEST OPTION...]
     -m "not weekly" -k "not ($left_out)" --pyargs kazoo ci/e2e "$@" > "$work/$size.log" 2>&1 &
   groups+=($!)
 }
+
+# The weekly tests do not run here, but a change to the shared code must not remove one of their fixtures.
+PYTHONDONTWRITEBYTECODE=1 "$target/clients/bin/pytest" -q -p no:cacheprovider --setup-plan -m weekly ci/e2e \
+  > "$work/plan.log" 2>&1 || { tail -n 20 "$work/plan.log"; exit 1; }
+
 suite 1 20000 "$unsupported or $ensemble" "$@"
 suite 3 20200 "$unsupported" "$@"
 
