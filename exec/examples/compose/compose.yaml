@@ -8,6 +8,8 @@ x-app: &app
   environment:
     # Without keepalives, a query waits indefinitely if the database loses power.
     DATABASE: host=db user=postgres connect_timeout=2 keepalives_idle=2 keepalives_interval=1 keepalives_count=2
+    # Without this timeout, a worker that loses power in a transaction keeps its row locks for hours.
+    PGOPTIONS: -c idle_in_transaction_session_timeout=5s
     FIXED: ${FIXED:-}
   depends_on:
     db: {condition: service_healthy}
