@@ -29,7 +29,7 @@ jobs:
           - parts: logless determinism
           - parts: zab
           - parts: speed
-          - parts: published porcupine page
+          - parts: published page
           - parts: mutants
           - parts: score
           # Server

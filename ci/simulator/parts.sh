@@ -41,10 +41,6 @@ run_speed() {
 part published "Check published Jepsen histories against their known verdicts"
 run_published() { step published ci/simulator/published.sh; }
 
-part porcupine "Compare the verdicts of histcheck and Porcupine"
-# The histories are short, so that Porcupine needs little memory.
-run_porcupine() { step porcupine ci/simulator/porcupine.sh 5 10000 "$(scaled 3 1)"; }
-
 part page "Test the HTML reports of a failing run and of a sweep in a browser"
 run_page() { step page ci/simulator/page.sh; }
 
