@@ -6,8 +6,7 @@
 //! [`system::Interpreter`]. The output is deterministic.
 //!
 //! [`results`] defines the results files of sweeps. [`sweep`] summarises any number of these files,
-//! and [`diff`] compares two sweeps. [`nightly`] keeps the failure history of nightly runs.
-//! [`sweep_page`] renders the summary as HTML.
+//! and [`diff`] compares two sweeps. [`sweep_page`] renders the summary as HTML.
 
 pub mod at;
 pub mod checks;
