@@ -9,8 +9,7 @@
 # Prints a line for each run that is not valid, and keeps its history in $KEEP (default:
 # runs/logless). Then prints the number of runs and the slowest check time. Exits with code 0 if no
 # run is invalid and at most a quarter are unknown, which is the checker's documented result for a history
-# with too many unknown outcomes (docs/sim/checker.md, "Inconclusive checks").
-# Only the whole log can order batches, so runs that have them must not be invalid, but are left out of that share.
+# with batches or with too many unknown outcomes (docs/sim/checker.md, "Inconclusive checks").
 # A run takes a few seconds of CPU time.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -29,7 +28,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 TIMEFORMAT=%U
-bad=0 unknown=0 batched=0 slowest=0 slowest_seed=-
+bad=0 unknown=0 slowest=0 slowest_seed=-
 for ((seed = first; seed < first + count; seed++)); do
     code=0
     "$bin/sim" --seed "$seed" --intensity "$intensity" --out "$work/run" >"$work/output" 2>&1 || code=$?
@@ -45,9 +44,7 @@ for ((seed = first; seed < first + count; seed++)); do
     if awk "BEGIN { exit !($took > $slowest) }"; then
         slowest=$took slowest_seed=$seed
     fi
-    if [ $code -eq 3 ] && grep -q '"f":"close_batch"' "$history"; then
-        batched=$((batched + 1))
-    elif [ $code -ne 0 ]; then
+    if [ $code -ne 0 ]; then
         mkdir -p "$keep"
         mv "$history" "$keep/"
         echo "seed $seed:$(head -n 1 "$work/output" | cut -d: -f2-) (kept: $keep/$seed.jsonl)"
@@ -55,6 +52,5 @@ for ((seed = first; seed < first + count; seed++)); do
     fi
     rm -f "$history"
 done
-echo "$count runs checked without the servers' log, $bad invalid, $unknown unknown, $batched more unknown with batches;" \
-    "slowest: seed $slowest_seed, $slowest s"
-[ $bad -eq 0 ] && [ $unknown -le $(((count - batched) / 4)) ]
+echo "$count runs checked without the servers' log, $bad invalid, $unknown unknown; slowest: seed $slowest_seed, $slowest s"
+[ $bad -eq 0 ] && [ $unknown -le $((count / 4)) ]
