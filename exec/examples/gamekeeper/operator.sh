@@ -119,7 +119,7 @@ plan_move() {
     data=$(sed -n 's/^dataDir=//p' zoo.cfg)
     log=$(sed -n 's/^dataLogDir=//p' zoo.cfg)
     case $1 in
-    data) new="new_data=/srv/data.$$ new_log=$log" ;;
+    data) new="new_data=/vol/data.$$ new_log=$log" ;;
     log) new="new_data=$data new_log=/wal/log.$$" ;;
     merge) [ -n "$log" ] || exit && new="new_data=$data new_log=" ;;
     esac
