@@ -70,17 +70,12 @@ step_check() {
   [ "${TAG:-v$version}" = "v$version" ] || fail "the tag is $TAG, but Cargo.toml has version $version"
 }
 
-# RUSTC_FLAG CARGO_ARGUMENT...: builds static binaries. The flag may be empty.
-build_static() {
-  local flags="'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'"
-  [ -z "$1" ] || flags+=", '$1'"
-  shift
-  [ -z "${RUSTFLAGS:-}" ] || fail "unset RUSTFLAGS, which would replace the flags for static linking"
-  mkdir -p "$target"
-  cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
+# RUSTC_FLAGS CARGO_ARGUMENT...: builds the server's packages. The flags are the elements of a TOML array.
+compile() {
+  [ -z "${RUSTFLAGS:-}" ] || fail "unset RUSTFLAGS, which would replace the flags of this script"
   # With --target, the flags do not apply to procedural macros, which cannot be static.
   cargo build --locked --profile "$profile" --target "$triple" -p gamekeeper -p gamekeeper-cli \
-    --config "build.rustflags=[$flags]" "$@"
+    --config "build.rustflags=[$1]" "${@:2}"
 }
 
 step_train() {
@@ -89,7 +84,8 @@ step_train() {
   profdata=${profdata:-$(rustc --print target-libdir)/../bin/llvm-profdata}
   [ -x "$profdata" ] || fail "$profdata not found: run \`rustup component add llvm-tools\`, or set LLVM_PROFDATA"
   cargo build --locked --release -p gamekeeper-bench
-  build_static -Cprofile-generate --target-dir "$directory" --bin gamekeeper
+  # Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
+  compile "'-Cprofile-generate'" --target-dir "$directory" --bin gamekeeper
   LLVM_PROFILE_FILE=$work/%p.profraw bench/train.py "$directory/$triple/${profile/#dev/debug}/gamekeeper" "$target/release/zkbench"
   "$profdata" merge -o "$work/merged.profdata" "$work"/*.profraw
   profile_flag=-Cprofile-use=$work/merged.profdata
@@ -99,7 +95,9 @@ step_build() {
   local server=$target/$triple/${profile/#dev/debug}/gamekeeper guidance=profile-guided changes
   [ -n "$profile_flag" ] || guidance="not $guidance"
   changes=$(git status --porcelain --untracked-files=no 2> /dev/null || true)
-  build_static "$profile_flag"
+  mkdir -p "$target"
+  cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
+  compile "'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'${profile_flag:+, '$profile_flag'}"
   # bench/compare.py reports these options if the checksum is that of the binary that it measures.
   echo "$(sha256sum < "$server" | cut -d ' ' -f 1) static, Cargo profile \`$profile\`, $guidance${changes:+, with uncommitted changes}" > "$server.build"
 }
