@@ -9,9 +9,10 @@
 %%           notices only a lower index as an overwrite, so the binary search can find either entry.
 %% Remedy    Make the limit exclusive: ra_seq:limit(Start - 1, Seq1). With this change, 0 of 2 runs failed.
 %%           For existing segments, the scan should also treat an equal index as an overwrite.
+%% Variant   With --read-all, two more writes follow, and a read of all entries loops in read_sparse_binary.
 %% Control   Takes no snapshot. The duplicate is then the new leader's no-op, which no client reads.
 %%
-%%     ERL_LIBS=DIRECTORY ./ra_overwritten_entry.escript [--control]
+%%     ERL_LIBS=DIRECTORY ./ra_overwritten_entry.escript [--control | --read-all]
 %%
 %% DIRECTORY has Ra and its dependencies, as RabbitMQ's `plugins` does. Stopped members stand in for a partition.
 %% Exit code: 1 if the defect occurs, 0 if it does not, and 2 if the set-up fails.
@@ -20,8 +21,10 @@ main([]) ->
     halt(run(snapshot));
 main(["--control"]) ->
     halt(run(control));
+main(["--read-all"]) ->
+    halt(run(read_all));
 main(_) ->
-    io:format(standard_error, "usage: ra_overwritten_entry.escript [--control]~n", []),
+    io:format(standard_error, "usage: ra_overwritten_entry.escript [--control | --read-all]~n", []),
     halt(2).
 
 %% Returns the exit code.
@@ -71,6 +74,8 @@ reproduce(Mode) ->
     [ok = ra:restart_server(default, Member) || Member <- [B, C]],
     ok = ra:trigger_election(B),
     {ok, _} = ra_kv:put(B, key, "acknowledged", 5000),
+    %% The length of the segment decides which of the two entries each search finds.
+    [{ok, _} = ra_kv:put(B, Key, "later", 5000) || Mode == read_all, Key <- [second, third]],
     ok = ra:restart_server(default, A),
     timer:sleep(3000),
     {ok, _, "acknowledged"} = ra_kv:get(A, key, 5000),
@@ -80,6 +85,26 @@ reproduce(Mode) ->
     %% This also happens whenever the write-ahead log is full.
     ok = ra_log_wal:force_roll_over(ra_log_wal),
     timer:sleep(1000),
-    {ok, _, Value} = ra_kv:get(A, key, 5000),
+    case Mode of
+        read_all -> is_read_endless(A);
+        _ -> is_value_wrong(A)
+    end.
+
+is_read_endless(Member) ->
+    #{machine := #{live_indexes := Indexes}} = ra_kv:member_overview(Member),
+    Read = fun() -> {ok, _} = ra_server_proc:read_entries(Member, lists:sort(Indexes), undefined, 5000) end,
+    {Reader, Monitor} = spawn_monitor(Read),
+    receive
+        {'DOWN', Monitor, _, _, Reason} ->
+            normal = Reason,
+            false
+    after 10000 ->
+        io:format("the read has not returned: ~0P~n", [process_info(Reader, current_stacktrace), 20]),
+        exit(Reader, kill),
+        true
+    end.
+
+is_value_wrong(Member) ->
+    {ok, _, Value} = ra_kv:get(Member, key, 5000),
     io:format("ra_kv:get returns ~p~n", [Value]),
     Value /= "acknowledged".
