@@ -93,11 +93,13 @@ step_train() {
 
 step_build() {
   local server=$target/$triple/${profile/#dev/debug}/gamekeeper guidance=profile-guided changes
+  local flags="'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'"
+  [ -z "$profile_flag" ] || flags+=", '$profile_flag'"
   [ -n "$profile_flag" ] || guidance="not $guidance"
   changes=$(git status --porcelain --untracked-files=no 2> /dev/null || true)
   mkdir -p "$target"
   cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
-  compile "'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'${profile_flag:+, '$profile_flag'}"
+  compile "$flags"
   # bench/compare.py reports these options if the checksum is that of the binary that it measures.
   echo "$(sha256sum < "$server" | cut -d ' ' -f 1) static, Cargo profile \`$profile\`, $guidance${changes:+, with uncommitted changes}" > "$server.build"
 }
