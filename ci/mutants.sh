@@ -20,9 +20,9 @@
 # A seed counts only if it is valid without the mutant. docs/sim/mutants.md explains the results.
 #
 # Exit code: 0 if every mutant was found, 1 if a mutant went undetected or a patch or a scenario needs
-# repair, 2 for a usage error, and 3 if a scenario is only fragile. The copy, its target directory and the
-# runs are kept under MUTANT_DIR (default: a subdirectory of TMPDIR), so that the next invocation builds
-# incrementally.
+# repair, 2 for a usage error or a failed build, and 3 if a scenario is only fragile. The copy, its target
+# directory and the runs are kept under MUTANT_DIR (default: a subdirectory of TMPDIR), so that the next
+# invocation builds incrementally.
 set -euo pipefail
 shopt -s nullglob
 # --limit and --shard must select the same patches in every locale.
@@ -66,6 +66,7 @@ while [ $# -gt 0 ]; do
         chosen=$(realpath "$2")
         shift
         ;;
+    -h | --help) sed -n '2,/^set /s/^# \?//p' "$0"; exit ;;
     -*) usage_error "unknown option $1" ;;
     *) prefixes+=("$1") ;;
     esac
@@ -275,7 +276,11 @@ GAMEKEEPER_REVISION=$(git rev-parse --short=12 HEAD)-modified
 export GAMEKEEPER_REVISION
 cd "$root/copy"
 export CARGO_TARGET_DIR=$root/target
-build unmutated
+echo "building the simulator in $root" >&2
+if ! build unmutated; then
+    echo "mutants.sh: the build has failed. If the working tree builds, delete the cache $root/target" >&2
+    exit 2
+fi
 if [ $mode = sweep ]; then say mutant seed tried verdict; else say scenario test sweep verdict; fi
 for name in "${mutants[@]}"; do
     if git apply "$here/ci/mutants/$name.patch" 2>"$root/$name.log"; then
