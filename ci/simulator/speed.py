@@ -41,7 +41,8 @@ def read_children_cpu_seconds():
 def measure(sim, seed):
     """Runs a seed. Raises CalledProcessError if it gets no verdict; the sweeps judge the verdicts."""
     before = read_children_cpu_seconds()
-    done = subprocess.run([sim, f"--seed={seed}", "--json", "--verdict-only"], stdout=subprocess.PIPE)
+    # An old revision must know these flags too. A failing run is saved beside the temporary binary.
+    done = subprocess.run([sim, f"--seed={seed}", "--json"], cwd=sim.parent, stdout=subprocess.PIPE)
     if done.returncode not in (1, 3):
         done.check_returncode()
     return Run(read_children_cpu_seconds() - before, json.loads(done.stdout)["events"])
