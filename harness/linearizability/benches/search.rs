@@ -3,8 +3,7 @@
 //!
 //! The cases are 5 and 10 clients with 100,000 operations, 20 clients with 1,000 operations, and 20
 //! indeterminate writes among 1,000 operations. Each case runs with a valid and an invalid history,
-//! and with written values that either repeat or are all distinct. The example `generate`
-//! prints the same histories.
+//! and with written values that either repeat or are all distinct.
 
 #[path = "../tests/generate/mod.rs"]
 mod generate;
