@@ -150,11 +150,21 @@ impl Voters<'_> {
 
     /// The one case in which a majority of the published participants does not suffice. A sole voter
     /// whose `zoo.cfg` lists other voters must not acknowledge a write on one disk, so it also needs
-    /// a majority of those.
+    /// a majority of those. A listed voter counts only once its own file has the same list.
     fn growing_sole_voter_exemption(&self, published: &[VoterSet]) -> Option<VoterSet> {
-        let is_sole = published.iter().any(|set| set.needed == 1);
-        (is_sole && !self.deployment.settings.reconfig_enabled)
-            .then(|| VoterSet::majority_of(self.deployment.desired.voters.clone()))
+        if self.deployment.settings.reconfig_enabled {
+            return None;
+        }
+        let files = &self.deployment.files;
+        let listed = published
+            .iter()
+            .filter(|set| set.needed == 1)
+            .flat_map(|set| &set.intact)
+            .find(|sole| files[sole].voters().any(|id| id != **sole))
+            .map(|sole| &files[sole])?;
+        let mut set = VoterSet::majority_of(listed.voters().collect());
+        set.intact.retain(|id| files[id].has_same_roles(listed));
+        Some(set)
     }
 
     /// True if every configuration that may be in force has a quorum of intact replicas.

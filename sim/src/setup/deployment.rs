@@ -55,6 +55,11 @@ impl ServerFile {
             .filter(|(_, line)| !line.observes)
             .map(|(id, _)| *id)
     }
+
+    /// True if both files list the same voters and observers, at any addresses.
+    pub fn has_same_roles(&self, other: &ServerFile) -> bool {
+        self.lines.keys().eq(other.lines.keys()) && self.voters().eq(other.voters())
+    }
 }
 
 /// One step of a rollout: a server gets an empty disk, and must then pass a probe.

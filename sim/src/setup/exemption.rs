@@ -84,7 +84,7 @@ pub enum Exemption {
     CandidateHit,
     /// Bootstrap needs every listed voter.
     Bootstrap,
-    /// A sole voter whose file lists other voters needs a majority of those.
+    /// A sole voter whose file lists other voters needs a majority of those, with the same list.
     GrowingSoleVoter,
     /// The server's import is still running.
     Importing,

@@ -190,6 +190,38 @@ mod tests {
     }
 
     #[test]
+    fn growing_sole_voter_may_wait_only_until_the_new_voter_has_its_list() {
+        let growing = |updated: &[u16]| {
+            let mut script = Script::checking_in(Invariant::QuorumCommits, |scenario| {
+                scenario.cluster.voters = 1;
+                scenario.cluster.spares = 1;
+                scenario.settings.operator.reconfig_enabled = false;
+            });
+            script.event(1, established(1, Zxid::ZERO));
+            script.deploy(|deployment| {
+                deployment.desired.voters.insert(ServerId(2));
+                for id in updated {
+                    deployment.update_file(ServerId(*id));
+                }
+            });
+            script
+        };
+        let mut script = growing(&[1]);
+        script.wait_s(600);
+        script.assert_exempt(Invariant::QuorumCommits, Exemption::GrowingSoleVoter);
+
+        let mut script = growing(&[1, 2]);
+        script.wait_s(600);
+        script.assert_violates(Invariant::QuorumCommits);
+
+        // Until its own file changes, the sole voter needs no other server.
+        let mut script = growing(&[2]);
+        script.machine(2).works = false;
+        script.wait_s(600);
+        script.assert_violates(Invariant::QuorumCommits);
+    }
+
+    #[test]
     fn leader_must_commit_its_proposals() {
         let mut script = Script::checking(Invariant::QuorumCommits);
         script.elect(1, 1, &[2]);
