@@ -65,8 +65,12 @@ fn tail_ms(latencies: [Latency; 2]) -> u64 {
 }
 
 /// The most that one client has in flight. Even without a pipeline, a step may have two writes.
+fn pipeline_requests(workload: &Workload) -> u64 {
+    workload.pipeline.max(2)
+}
+
 fn pipeline_bytes(workload: &Workload) -> u64 {
-    workload.pipeline.max(2) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
+    pipeline_requests(workload) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
 }
 
 impl Delays {
@@ -104,7 +108,14 @@ impl Delays {
         let queueing_ms =
             (round_trips(queued_bytes) * round_trip_ms).max(transmission_ms(queued_bytes));
         let client_round_trip_ms = 2 * usual_ms(network.clients) + far_ms.unwrap_or(0);
-        let client_bytes = workloads.map(pipeline_bytes).max().unwrap_or(0);
+        let client_bytes = workloads.clone().map(pipeline_bytes).max().unwrap_or(0);
+        let client_requests = workloads.map(pipeline_requests).max().unwrap_or(0);
+        let mut client_transfer_ms = round_trips(client_bytes) * client_round_trip_ms;
+        let sizes = &scenario.settings.sizes;
+        if client_bytes >= sizes.conn_bytes_max || client_requests >= sizes.conn_requests_max {
+            // Under backpressure, the server reads a connection only as fast as its writes commit.
+            client_transfer_ms = client_transfer_ms.max(transfer_ms);
+        }
         let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
@@ -116,7 +127,7 @@ impl Delays {
             disk_tail_ms: tail_ms([disk.write, disk.sync]),
             transfer_ms,
             queueing_ms: queueing_ms.min(transfer_ms),
-            client_transfer_ms: round_trips(client_bytes) * client_round_trip_ms,
+            client_transfer_ms,
             ping_ms: (leader_timeout_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
             leader_timeout_ms,
         }
@@ -148,13 +159,19 @@ impl Delays {
         network_ms + 4 * self.fsync_ms + 2 * self.disk_tail_ms
     }
 
-    /// The longest wait for a response that is not queued behind other writes.
-    pub fn response_ms(&self) -> u64 {
+    /// The longest wait for a response that needs neither a disk nor another server.
+    pub fn local_response_ms(&self) -> u64 {
         let way_ms = self.client_round_trip_ms + 2 * self.network_tail_ms;
-        RESPONSE_MS_MIN + 2 * (way_ms + self.commit_ms())
+        RESPONSE_MS_MIN + 2 * way_ms
     }
 
-    /// The longest wait for the response to a ping, which other clients' writes do not prolong.
+    /// The longest wait for a response that is not queued behind other writes.
+    pub fn response_ms(&self) -> u64 {
+        self.local_response_ms() + 2 * self.commit_ms()
+    }
+
+    /// The longest wait for the response to a ping, which other clients' writes prolong only under
+    /// backpressure.
     pub fn ping_response_ms(&self) -> u64 {
         let transfer_ms = self
             .transfer_ms

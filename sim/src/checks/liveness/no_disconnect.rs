@@ -10,8 +10,10 @@ use crate::model::cluster::ClusterModel;
 use crate::model::health::HealthModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
+use crate::scenario::Delays;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{ServerId, SessionId};
+use gamekeeper_core::proto::OpCode;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_workload::LostConnection;
@@ -59,11 +61,7 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
     if lost.since < lost.until {
         // The client has timed out on an unresponsive server.
         let is_recent = |ns: u64| ns + health.bounds.response_ns > lost.until;
-        // A handshake is a write. Afterwards, the responses to pings suffice.
-        let silence_ms_max = match lost.timeout_ms {
-            0 => health.bounds.delays.response_ms(),
-            _ => health.bounds.delays.ping_response_ms(),
-        };
+        let silence_ms_max = silence_ms_max(lost, &health.bounds.delays);
         let is_impatient = lost.until - lost.since < silence_ms_max * NS_PER_MS;
         return health
             .availability
@@ -84,6 +82,38 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
         lost.server,
         lost.connected..closed_ns.unwrap_or(lost.until),
         lost.timeout_ms,
+    )
+}
+
+/// The longest time for which a healthy server may have left this client without any response.
+fn silence_ms_max(lost: &LostConnection, delays: &Delays) -> u64 {
+    let is_handshake = lost.timeout_ms == 0;
+    let awaits_commit = is_handshake || lost.awaited.is_some_and(is_ordered_by_leader);
+    // The response to a ping overtakes writes, but a client sends none while it keeps sending requests.
+    let has_pinged_in_time = lost
+        .pinged
+        .is_some_and(|ns| ns + delays.local_response_ms() * NS_PER_MS <= lost.until);
+    if awaits_commit && !has_pinged_in_time {
+        delays.response_ms()
+    } else {
+        delays.ping_response_ms()
+    }
+}
+
+fn is_ordered_by_leader(op: OpCode) -> bool {
+    matches!(
+        op,
+        OpCode::Create
+            | OpCode::Create2
+            | OpCode::CreateContainer
+            | OpCode::CreateTtl
+            | OpCode::Delete
+            | OpCode::SetData
+            | OpCode::SetAcl
+            | OpCode::Multi
+            | OpCode::Reconfig
+            | OpCode::CloseSession
+            | OpCode::Sync
     )
 }
 
@@ -145,8 +175,15 @@ mod tests {
         fault(&mut script);
         script.wait_s(600);
         script.assert_holds(Invariant::NoDisconnect);
+        let lost = lost_after(&script, server, silent_s);
+        script.world.lost.push(lost);
+        script.tick();
+        script
+    }
+
+    fn lost_after(script: &Script, server: u32, silent_s: u64) -> LostConnection {
         let until = script.now_ns();
-        script.world.lost.push(LostConnection {
+        LostConnection {
             process: 1,
             server,
             session: SESSION.0,
@@ -155,7 +192,40 @@ mod tests {
             connected: 0,
             since: until - silent_s * NS_PER_S,
             until,
+            pinged: None,
+            awaited: None,
+        }
+    }
+
+    /// A follower's link needs seconds for one write, and a connection may have this much in flight.
+    fn busy_uplink(conn_bytes_max: u64) -> Script {
+        let mut script = Script::checking_in(Invariant::NoDisconnect, |scenario| {
+            scenario.network.window_bytes = 16 << 10;
+            let settings = &mut scenario.settings;
+            settings.timing.sync_limit = 50;
+            settings.sizes.conn_requests_max = 1_000;
+            settings.sizes.conn_bytes_max = conn_bytes_max;
+            settings.peer_links.bytes_per_s = 100_000;
+            settings.peer_links.quantum_bytes = 1_000;
+            settings.workloads[0].clients = 1;
+            settings.workloads[0].pipeline = 1;
+            settings.workloads[0].value_bytes_max = 200_000;
         });
+        script.elect(1, 1, &[2]);
+        script.wait_s(600);
+        script
+    }
+
+    fn times_out(
+        mut script: Script,
+        awaited: OpCode,
+        silent_s: u64,
+        ping_age_ms: Option<u64>,
+    ) -> Script {
+        let mut lost = lost_after(&script, 2, silent_s);
+        lost.awaited = Some(awaited);
+        lost.pinged = ping_age_ms.map(|ms| lost.until - ms * NS_PER_MS);
+        script.world.lost.push(lost);
         script.tick();
         script
     }
@@ -164,6 +234,24 @@ mod tests {
     fn available_server_neither_closes_nor_ignores_a_connection() {
         loses(2, 0, 1).assert_violates(Invariant::NoDisconnect);
         loses(2, 60, 1).assert_violates(Invariant::NoDisconnect);
+    }
+
+    #[test]
+    fn busy_uplink_may_delay_a_write_but_neither_a_ping_nor_a_read() {
+        let busy = || busy_uplink(4 << 20);
+        for ping_age_ms in [None, Some(1)] {
+            times_out(busy(), OpCode::SetData, 8, ping_age_ms)
+                .assert_exempt(Invariant::NoDisconnect, Exemption::ImpatientClient);
+        }
+        times_out(busy(), OpCode::SetData, 60, None).assert_violates(Invariant::NoDisconnect);
+        times_out(busy(), OpCode::SetData, 8, Some(4_000)).assert_violates(Invariant::NoDisconnect);
+        times_out(busy(), OpCode::GetData, 8, None).assert_violates(Invariant::NoDisconnect);
+    }
+
+    #[test]
+    fn ping_may_wait_behind_writes_that_exceed_the_limit_of_its_connection() {
+        times_out(busy_uplink(1_000), OpCode::SetData, 8, Some(4_000))
+            .assert_exempt(Invariant::NoDisconnect, Exemption::ImpatientClient);
     }
 
     #[test]

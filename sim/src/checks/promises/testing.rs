@@ -128,6 +128,8 @@ impl Episode {
             connected: to_ns(open_s.start),
             since: to_ns(open_s.end),
             until: to_ns(open_s.end),
+            pinged: None,
+            awaited: None,
         });
         self.script.tick();
         self
