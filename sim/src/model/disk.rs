@@ -2,12 +2,13 @@
 
 use super::file_writes::FileWrites;
 use super::observation::{Fact, Observation};
+use crate::scenario::LOG_PREFIX;
 use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::{
     DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event, Zxid,
 };
 use gamekeeper_core::server::{Input, Output};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// More free space than any run needs.
 const FREE_BYTES_AMPLE: u64 = 1 << 32;
@@ -53,6 +54,42 @@ pub struct DiskIo {
     has_failed_directory_sync: bool,
     /// The free space that the disk reported last.
     free_bytes: Option<u64>,
+    pub headers: HeaderReads,
+}
+
+/// One process's reads of the headers of log segments.
+#[derive(Default)]
+pub struct HeaderReads {
+    outstanding: BTreeMap<DiskToken, String>,
+    /// For each segment, the number of reads that have failed since the last successful one.
+    failures: BTreeMap<String, u32>,
+}
+
+impl HeaderReads {
+    /// True if a read of this segment's header has failed, and so has every retry. A server must retry.
+    pub fn is_unreadable(&self, segment: &str) -> bool {
+        self.failures.get(segment).is_some_and(|count| *count > 1)
+    }
+
+    fn submit(&mut self, request: &DiskRequest) {
+        if let DiskOp::Read { file, offset, .. } = &request.op
+            && *offset == 0
+            && file.starts_with(LOG_PREFIX)
+        {
+            self.outstanding.insert(request.token, file.clone());
+        }
+    }
+
+    fn complete(&mut self, done: &DiskDone) {
+        let Some(file) = self.outstanding.remove(&done.token) else {
+            return;
+        };
+        if done.result.is_ok() {
+            self.failures.remove(&file);
+        } else {
+            *self.failures.entry(file).or_default() += 1;
+        }
+    }
 }
 
 impl DiskIo {
@@ -91,6 +128,7 @@ impl DiskIo {
     }
 
     fn submit(&mut self, now_ns: u64, request: &DiskRequest) {
+        self.headers.submit(request);
         if matches!(request.op, DiskOp::SyncDir) {
             self.directory_syncs.insert(request.token);
         }
@@ -110,6 +148,7 @@ impl DiskIo {
     }
 
     fn complete(&mut self, now_ns: u64, done: &DiskDone) {
+        self.headers.complete(done);
         if let Ok(DiskValue::Space(space)) = done.result {
             self.free_bytes = Some(space.data.free_bytes);
         }

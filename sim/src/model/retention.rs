@@ -1,6 +1,8 @@
 //! Compares a server's files with what a completed purge leaves. The conductor waits for a purge that
 //! seems to be in flight, and `BoundedDisk` requires that it completes.
 
+use super::disk::HeaderReads;
+use super::servers::ServerModel;
 use super::views::DiskView;
 use crate::scenario::{LOG_PREFIX, SNAPSHOT_PREFIX, Sizes, UNFINISHED_SUFFIX};
 use crate::setup::disk_corruption::Segment;
@@ -12,18 +14,33 @@ const UNFINISHED_MAX: usize = 5;
 /// The active segment is kept even if a snapshot covers all of its records.
 const OBSOLETE_SEGMENTS_MAX: usize = 1;
 
+/// The faults that change what a purge leaves.
+#[derive(Clone, Copy, Default)]
+pub struct DiskFaults<'a> {
+    /// The disk space was limited, so the server needs to retain only its newest snapshot. It may still
+    /// have an older snapshot whose log segments are gone, because a power loss can undo the deletion
+    /// of that snapshot.
+    pub was_limited: bool,
+    /// Corruption has destroyed a part of the log, so the log may start at this snapshot, from which
+    /// the server then recovered.
+    pub repaired_from: Option<Zxid>,
+    /// A segment's header names its predecessor. While a snapshot needs a segment whose header was
+    /// unreadable, the server therefore keeps all earlier ones.
+    pub headers: Option<&'a HeaderReads>,
+}
+
+impl DiskFaults<'_> {
+    pub fn of(server: &ServerModel) -> DiskFaults<'_> {
+        DiskFaults {
+            was_limited: server.disk.was_limited,
+            repaired_from: server.disk.repaired_from,
+            headers: Some(&server.process.io.headers),
+        }
+    }
+}
+
 /// Describes the first files that a purge with these limits would not have left.
-///
-/// A server whose disk space `was_limited` needs to retain only its newest snapshot. It may still
-/// have an older snapshot whose log segments are gone, because a power loss can undo the deletion
-/// of that snapshot. If corruption has destroyed a part of the log, the log may start at the
-/// snapshot `repaired_from`, from which the server then recovered.
-pub fn find_unpurged(
-    sizes: &Sizes,
-    disk: &dyn DiskView,
-    was_limited: bool,
-    repaired_from: Option<Zxid>,
-) -> Option<String> {
+pub fn find_unpurged(sizes: &Sizes, disk: &dyn DiskView, faults: DiskFaults<'_>) -> Option<String> {
     let files = disk.files();
     let names = files.iter().map(|(name, _)| name);
     let is_unfinished = |name: &&String| name.ends_with(UNFINISHED_SUFFIX);
@@ -57,20 +74,31 @@ pub fn find_unpurged(
     let mut newest_first = names.clone().filter_map(zxid_of).rev();
     let oldest = newest_first.nth(sizes.snapshots_kept as usize - 1)?;
     let zxids_in = |name: &str| disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids())?;
-    let first_segment = names.clone().find(|name| name.starts_with(LOG_PREFIX));
-    if let Some(base) = first_segment.and_then(|name| disk.inspect_visible(name, Segment::base)?)
+    let base_of = |name: &str| disk.inspect_visible(name, Segment::base)?;
+    let segments: Vec<&String> = names.filter(|name| name.starts_with(LOG_PREFIX)).collect();
+    if let Some(base) = segments.first().and_then(|name| base_of(name))
         && base > oldest
-        && !was_limited
-        && Some(base) != repaired_from
+        && !faults.was_limited
+        && Some(base) != faults.repaired_from
     {
         return Some(format!(
             "snapshot {oldest}, but its log starts after {base}"
         ));
     }
-    let is_obsolete = |name: &&String| zxids_in(name).is_some_and(|(_, last)| last < oldest);
-    let obsolete = names
-        .filter(|name| name.starts_with(LOG_PREFIX))
-        .filter(is_obsolete)
+    // A segment ends where its successor continues the log, even if it has no record.
+    let hides_earlier = |[segment, successor]: &[&String; 2]| {
+        faults
+            .headers
+            .is_some_and(|reads| reads.is_unreadable(segment))
+            && base_of(successor).is_some_and(|end| end > oldest)
+    };
+    let hidden = segments
+        .array_windows()
+        .rposition(hides_earlier)
+        .unwrap_or(0);
+    let obsolete = segments[hidden..]
+        .iter()
+        .filter(|name| zxids_in(name).is_some_and(|(_, last)| last < oldest))
         .count();
     if obsolete > OBSOLETE_SEGMENTS_MAX {
         let what = format!("{obsolete} log segments that end before its oldest snapshot, {oldest}");

@@ -153,6 +153,8 @@ pub enum Exemption {
     DiskWasLow,
     /// The log may start at the snapshot from which the server recovered after corruption.
     RepairedLog,
+    /// Recovery could not read a segment's header, so the earlier segments stay until that one is obsolete.
+    UnreadableHeader,
     /// The disk was within its bounds only at the second attempt.
     PurgeInFlight,
     /// A server measures its free space only after the operations of its snapshot.

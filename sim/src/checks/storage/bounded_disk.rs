@@ -8,7 +8,7 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
-use crate::model::retention::find_unpurged;
+use crate::model::retention::{DiskFaults, find_unpurged};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 
 #[derive(Default)]
@@ -27,14 +27,25 @@ impl Check for BoundedDisk {
         };
         let server = model.server(seen.server());
         let sizes = &model.scenario().settings.sizes;
-        let find = |was_limited, repaired_from| {
-            find_unpurged(sizes, server.process.disk(), was_limited, repaired_from)
-        };
-        let found = find(false, None);
+        let find = |faults| find_unpurged(sizes, server.process.disk(), faults);
+        let none = DiskFaults::default();
+        let found = find(none);
         let mut exemptions = ExemptionSet::NONE;
         if found.is_some() {
-            exemptions = Exemption::DiskWasLow.when(find(server.disk.was_limited, None).is_none())
-                | Exemption::RepairedLog.when(find(false, server.disk.repaired_from).is_none());
+            let DiskFaults {
+                was_limited,
+                repaired_from,
+                headers,
+            } = DiskFaults::of(server);
+            let explains = |faults| find(faults).is_none();
+            exemptions = Exemption::DiskWasLow.when(explains(DiskFaults {
+                was_limited,
+                ..none
+            })) | Exemption::RepairedLog.when(explains(DiskFaults {
+                repaired_from,
+                ..none
+            })) | Exemption::UnreadableHeader
+                .when(explains(DiskFaults { headers, ..none }));
             if exemptions == ExemptionSet::NONE {
                 exemptions = Exemption::PurgeInFlight.when(may_purge);
             }
@@ -51,9 +62,9 @@ impl Check for BoundedDisk {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::Zxid;
     use gamekeeper_core::base::event::DiskCondition;
-    use gamekeeper_core::server::Output;
+    use gamekeeper_core::base::{DiskDone, DiskError, DiskOp, DiskToken, DiskValue, Zxid};
+    use gamekeeper_core::server::{Input, Output};
 
     /// Server 1 retains two snapshots, at zxids 5 and 6.
     fn purged() -> Script {
@@ -116,6 +127,36 @@ mod tests {
         script.emit(1, &files(&["snap.0.4"]));
         inspect(&mut script);
         script.assert_violates(Invariant::BoundedDisk);
+    }
+
+    #[test]
+    fn unreadable_header_excuses_earlier_segments_while_a_snapshot_needs_its_own() {
+        let inspect_after_reads = |end: u64, results: &[Result<DiskValue, DiskError>]| {
+            let mut script = purged();
+            script.emit(1, &[2, 3, end].map(|zxid| write_log(Zxid(zxid), b"")));
+            script.emit(1, &[segment_after(end)]);
+            for result in results.iter().cloned() {
+                let read = DiskOp::Read {
+                    file: segment_of(Zxid(end)),
+                    offset: 0,
+                    len: 96,
+                };
+                script.emit(1, &[disk_op(read)]);
+                let token = DiskToken(1);
+                script.step(1, Input::Disk(DiskDone { token, result }), &[]);
+            }
+            inspect(&mut script);
+            script
+        };
+        let header = DiskValue::Bytes(vec![0; 96].into());
+        let reads = [Err(DiskError::Io), Err(DiskError::Io), Ok(header)];
+        let not_retried = &reads[..1];
+        let failed = &reads[..2];
+        inspect_after_reads(6, failed)
+            .assert_exempt(Invariant::BoundedDisk, Exemption::UnreadableHeader);
+        inspect_after_reads(5, failed).assert_violates(Invariant::BoundedDisk);
+        inspect_after_reads(6, not_retried).assert_violates(Invariant::BoundedDisk);
+        inspect_after_reads(6, &reads).assert_violates(Invariant::BoundedDisk);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::operator::{Controls, Operator};
 use super::stream::Stream;
 use super::trigger_events::TriggerEvents;
 use crate::model::observation::{Fact, Retransmission, Route, Tick};
-use crate::model::retention::find_unpurged;
+use crate::model::retention::{DiskFaults, find_unpurged};
 use crate::scenario::{
     self, Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max,
     session_margin_ms,
@@ -321,15 +321,9 @@ impl Conductor {
 
     fn is_purged(&self, server: ServerId) -> bool {
         let model = self.stream.model();
-        let history = &model.server(server).disk;
+        let faults = DiskFaults::of(model.server(server));
         let sizes = &self.scenario.settings.sizes;
-        find_unpurged(
-            sizes,
-            &self.disk(server),
-            history.was_limited,
-            history.repaired_from,
-        )
-        .is_none()
+        find_unpurged(sizes, &self.disk(server), faults).is_none()
     }
 
     pub(super) fn fault_counts(&self) -> FaultCounts {
