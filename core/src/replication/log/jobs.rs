@@ -174,6 +174,14 @@ impl Jobs {
         leftovers.add_to(inventory);
     }
 
+    /// Drops the steps of a job that have not been submitted. The job still finishes, but its result
+    /// no longer says that all steps have run, so the caller must forget the id.
+    pub fn cancel(&mut self, id: JobId) {
+        if let Some((_, job)) = self.jobs.iter_mut().find(|(job, _)| *job == id) {
+            job.steps.clear();
+        }
+    }
+
     /// Tries again to remove the obsolete files whose removal has failed.
     pub fn retry_removals(&mut self, out: &mut StoreOut) {
         let ops = self.leftovers.take_failed();

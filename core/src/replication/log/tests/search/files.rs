@@ -59,6 +59,29 @@ pub fn written_file(op: &DiskOp) -> Option<&str> {
     }
 }
 
+/// The files whose deletion a process has submitted, and that it has not created again.
+#[derive(Default)]
+pub struct Discarded(BTreeSet<String>);
+
+impl Discarded {
+    /// Checks a submitted operation. If the deletion fails, a later rename would leak the file.
+    pub fn observe(&mut self, op: &DiskOp) -> Verdict {
+        if let DiskOp::Create { file } | DiskOp::Rename { to: file, .. } = op {
+            self.0.remove(file);
+        }
+        if let DiskOp::Delete { file } = op {
+            self.0.insert(file.clone());
+        } else if let Some(file) = written_file(op) {
+            require!(
+                !self.0.contains(file),
+                "a deleted file is not used again",
+                op
+            );
+        }
+        Ok(())
+    }
+}
+
 pub fn is_unfinished_snapshot(name: &str) -> bool {
     name.starts_with("snap.") && Kind::of(name) == Kind::Temporary
 }

@@ -65,6 +65,7 @@ pub struct Process<'a> {
     /// The offset of the records that have been written since the last sync of a segment.
     batch_offset: Option<u64>,
     records_before_repair: BTreeSet<Zxid>,
+    discarded: files::Discarded,
 }
 
 impl<'a> Process<'a> {
@@ -93,6 +94,7 @@ impl<'a> Process<'a> {
             read_errors: 0,
             batch_offset: None,
             records_before_repair: BTreeSet::new(),
+            discarded: files::Discarded::default(),
         };
         process.handle(out)?;
         Ok(process)
@@ -305,6 +307,7 @@ impl<'a> Process<'a> {
                 "a start syncs the directory before it relies on a name",
                 request.op
             );
+            self.discarded.observe(&request.op)?;
             self.lanes[request.lane as usize]
                 .requests
                 .push_back(request);
