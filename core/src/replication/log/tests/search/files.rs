@@ -59,24 +59,26 @@ pub fn written_file(op: &DiskOp) -> Option<&str> {
     }
 }
 
-/// The files whose deletion a process has submitted, and that it has not created again.
+/// The temporary files that a process has asked to delete, and has not created again.
 #[derive(Default)]
 pub struct Discarded(BTreeSet<String>);
 
 impl Discarded {
     /// Checks a submitted operation. If the deletion fails, a later rename would leak the file.
     pub fn observe(&mut self, op: &DiskOp) -> Verdict {
-        if let DiskOp::Create { file } | DiskOp::Rename { to: file, .. } = op {
-            self.0.remove(file);
-        }
-        if let DiskOp::Delete { file } = op {
-            self.0.insert(file.clone());
-        } else if let Some(file) = written_file(op) {
-            require!(
-                !self.0.contains(file),
-                "a deleted file is not used again",
-                op
-            );
+        let Some(file) = written_file(op).filter(|file| Kind::of(file) == Kind::Temporary) else {
+            return Ok(());
+        };
+        match op {
+            DiskOp::Create { .. } => _ = self.0.remove(file),
+            DiskOp::Delete { .. } => _ = self.0.insert(file.to_owned()),
+            _ => {
+                require!(
+                    !self.0.contains(file),
+                    "a deleted temporary file is not used again",
+                    op
+                );
+            }
         }
         Ok(())
     }
