@@ -294,8 +294,7 @@ impl Store {
                 zxid <= running.log.last(),
                 "snapshot {zxid} is ahead of the log"
             );
-            let generation = running.log.generation();
-            running.snapshots.begin(zxid, generation, jobs, out);
+            running.snapshots.begin(zxid, jobs, out);
             running.review_space(jobs, out);
         });
     }
@@ -380,12 +379,14 @@ impl Store {
 
     fn run(&mut self, ready: RecoveredStore, now: Mono, out: &mut StoreOut) {
         let repair = ready.repair;
+        let generation = repair.layout.active.generation;
         let mut running = RunningStore {
             log: LogWriter::new(self.config, repair.layout),
             snapshots: Snapshots::new(
                 self.config.snapshots_kept,
                 self.config.batch_bytes_max,
                 repair.snapshots,
+                generation,
                 ready.next_generation,
                 ready.next_serial,
             ),

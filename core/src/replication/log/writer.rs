@@ -173,10 +173,6 @@ impl LogWriter {
         (end, self.layout.last)
     }
 
-    pub fn generation(&self) -> u64 {
-        self.layout.active.generation
-    }
-
     /// True while an append waits for disk space.
     pub fn full(&self) -> bool {
         self.full

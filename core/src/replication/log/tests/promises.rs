@@ -130,6 +130,11 @@ impl Promises {
         &self.log
     }
 
+    /// The log of the state that the caller holds. An installation replaces that only when it is reported.
+    pub fn applied_log(&self) -> &[LogState] {
+        self.before_install.as_ref().unwrap_or(&self.log)
+    }
+
     /// The state after all commands.
     pub fn last(&self) -> LogState {
         self.log.last().copied().unwrap_or_default()

@@ -88,6 +88,15 @@ pub fn is_unfinished_snapshot(name: &str) -> bool {
     name.starts_with("snap.") && Kind::of(name) == Kind::Temporary
 }
 
+/// The generation of the snapshot that an operation starts to write, if it does.
+pub fn started_generation(op: &DiskOp) -> Option<u64> {
+    let DiskOp::Create { file } = op else {
+        return None;
+    };
+    let (generation, _) = file.strip_prefix("snap.")?.split_once('.')?;
+    u64::from_str_radix(generation, 16).ok()
+}
+
 /// True if `number` is the id of this segment, or the zxid of this snapshot.
 pub fn has_number(name: &str, number: u64) -> bool {
     name.ends_with(&format!(".{number:016x}"))

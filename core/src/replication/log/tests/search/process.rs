@@ -66,6 +66,8 @@ pub struct Process<'a> {
     batch_offset: Option<u64>,
     records_before_repair: BTreeSet<Zxid>,
     discarded: files::Discarded,
+    /// The highest generation of the snapshots that this process has started to write.
+    generation_max: u64,
 }
 
 impl<'a> Process<'a> {
@@ -95,6 +97,7 @@ impl<'a> Process<'a> {
             batch_offset: None,
             records_before_repair: BTreeSet::new(),
             discarded: files::Discarded::default(),
+            generation_max: 0,
         };
         process.handle(out)?;
         Ok(process)
@@ -308,6 +311,14 @@ impl<'a> Process<'a> {
                 request.op
             );
             self.discarded.observe(&request.op)?;
+            if let Some(generation) = files::started_generation(&request.op) {
+                require!(
+                    !self.machine.promises.is_installing() || generation < self.generation_max,
+                    "a local snapshot does not get the generation of a pending installation",
+                    request.op
+                );
+                self.generation_max = self.generation_max.max(generation);
+            }
             self.lanes[request.lane as usize]
                 .requests
                 .push_back(request);

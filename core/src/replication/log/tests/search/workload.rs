@@ -81,7 +81,14 @@ impl Workload {
             Command::Truncate => truncate(process, rng)?,
             Command::Commit if may_commit => _ = commit(process, rng),
             Command::Snapshot if process.store.snapshot_busy() => self.end_snapshot(process)?,
-            Command::Snapshot if may_commit => self.begin_snapshot(process, rng)?,
+            Command::Snapshot => {
+                let state = if may_commit {
+                    commit(process, rng)
+                } else {
+                    committed_state(process)
+                };
+                self.begin_snapshot(state, process, rng)?
+            }
             Command::Install if self.incoming.is_some() && rng.percent(70) => {
                 self.end_install(process)?
             }
@@ -92,7 +99,7 @@ impl Workload {
                 process.call(|store, out| store.delete_corrupt_files(out))?
             }
             Command::KeepReserve => process.keep_reserve()?,
-            Command::Commit | Command::Snapshot | Command::Install => {}
+            Command::Commit | Command::Install => {}
         }
         if process.phase == Phase::Running {
             let last = process.machine.promises.last().zxid;
@@ -136,8 +143,12 @@ impl Workload {
         Ok(())
     }
 
-    fn begin_snapshot(&mut self, process: &mut Process, rng: &mut Prng) -> Verdict {
-        let state = commit(process, rng);
+    fn begin_snapshot(
+        &mut self,
+        state: LogState,
+        process: &mut Process,
+        rng: &mut Prng,
+    ) -> Verdict {
         if state.zxid == Zxid::ZERO {
             return Ok(());
         }
@@ -214,6 +225,12 @@ fn choose_state(process: &Process, rng: &mut Prng) -> LogState {
     } else {
         rng.pick(&log[first..])
     }
+}
+
+/// The state that a server has applied, and may write as a snapshot while it receives the leader's.
+fn committed_state(process: &Process) -> LogState {
+    let log = process.machine.promises.applied_log();
+    log[log.partition_point(|state| state.zxid < process.machine.committed)]
 }
 
 fn commit(process: &mut Process, rng: &mut Prng) -> LogState {
