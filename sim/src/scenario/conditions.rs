@@ -113,7 +113,8 @@ impl Delays {
         let mut client_transfer_ms = round_trips(client_bytes) * client_round_trip_ms;
         let sizes = &scenario.settings.sizes;
         if client_bytes >= sizes.conn_bytes_max || client_requests >= sizes.conn_requests_max {
-            // Under backpressure, the server reads a connection only as fast as its writes commit.
+            // Under backpressure, a ping overtakes only the requests within the read-ahead, which may be
+            // less than one. Behind them it is spilled, and gets no response until the writes commit.
             client_transfer_ms = client_transfer_ms.max(transfer_ms);
         }
         let leader_timeout_ms = (timing.tick_ms / 2)
