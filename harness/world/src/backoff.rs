@@ -10,14 +10,14 @@ pub const RTO_NS_MIN: u64 = 200 * NS_PER_MS;
 /// `TCP_RTO_MAX`.
 const RTO_NS_MAX: u64 = 120 * NS_PER_S;
 /// The lowest value of the socket option `TCP_RTO_MAX_MS`.
-const CAPPED_RTO_NS_MAX: u64 = NS_PER_S;
+const CAP_NS_MIN: u64 = NS_PER_S;
 /// The most by which the kernel's coarse timers are late, in thousandths.
 const SLACK_PERMILLE_MAX: u64 = 80;
 
 /// The retransmission timeouts of one sender.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
-    rto_ns: u64,
+    round_trip_ns: u64,
     rto_ns_max: u64,
     slack_permille: u64,
 }
@@ -26,7 +26,7 @@ impl Backoff {
     /// `key` decides how late the timers are, and thus which sender is first after a partition.
     pub fn new(round_trip_ns: u64, key: Key) -> Backoff {
         Backoff {
-            rto_ns: RTO_NS_MIN + round_trip_ns,
+            round_trip_ns,
             rto_ns_max: RTO_NS_MAX,
             slack_permille: key.upto(SLACK_PERMILLE_MAX),
         }
@@ -38,10 +38,11 @@ impl Backoff {
         wait_ns + wait_ns * SLACK_PERMILLE_MAX / 1000
     }
 
-    /// Limits each wait to about a second.
+    /// Limits each wait to two round trips, or to a second if that is longer. A server also adds the
+    /// round trip's variation, which this model lacks.
     pub(super) fn capped(self) -> Backoff {
         Backoff {
-            rto_ns_max: CAPPED_RTO_NS_MAX,
+            rto_ns_max: (2 * self.round_trip_ns).clamp(CAP_NS_MIN, RTO_NS_MAX),
             ..self
         }
     }
@@ -50,7 +51,8 @@ impl Backoff {
     /// not double the wait.
     pub fn wait_ns(self, retransmissions: u32) -> u64 {
         let factor = 2u64.saturating_pow(retransmissions.saturating_sub(1));
-        let wait_ns = self.rto_ns.saturating_mul(factor).min(self.rto_ns_max);
+        let rto_ns = RTO_NS_MIN + self.round_trip_ns;
+        let wait_ns = rto_ns.saturating_mul(factor).min(self.rto_ns_max);
         wait_ns + wait_ns * self.slack_permille / 1000
     }
 }
@@ -107,5 +109,24 @@ impl RetransmissionTimer {
     /// The time of the last retransmission that was scheduled, unless the path has failed again.
     pub(super) fn due_ns(&self) -> Option<u64> {
         self.loss?.due_ns
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cap_follows_a_long_round_trip() {
+        let waits_ms = |round_trip_ms| {
+            let backoff = Backoff {
+                round_trip_ns: round_trip_ms * NS_PER_MS,
+                rto_ns_max: RTO_NS_MAX,
+                slack_permille: 0,
+            };
+            [0, 9].map(|lost| backoff.capped().wait_ns(lost) / NS_PER_MS)
+        };
+        assert_eq!(waits_ms(10), [210, 1_000]);
+        assert_eq!(waits_ms(2_000), [2_200, 4_000]);
     }
 }

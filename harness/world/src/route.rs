@@ -33,8 +33,8 @@ pub struct NetConfig {
     pub short_write_permille: u64,
     /// Maximum time until a side detects that its connection is broken. Some sides never detect it.
     pub notice_ns_max: u64,
-    /// The port whose connections wait at most about a second between two retransmissions, as with
-    /// `TCP_RTO_MAX_MS`.
+    /// The port whose connections wait at most a second or two round trips between two
+    /// retransmissions, as with `TCP_RTO_MAX_MS`.
     pub capped_port: Option<u16>,
     /// Whether a half-open connection never responds, as behind a stateful firewall.
     pub silent_half_open: bool,

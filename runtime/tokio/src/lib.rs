@@ -4,7 +4,6 @@
 //! Timers have tokio's resolution of one millisecond and never fire early. `disk` implements a
 //! server's data directory.
 
-#[cfg(target_os = "linux")]
 mod backoff;
 mod certificate;
 pub mod disk;
@@ -20,6 +19,7 @@ mod version1;
 
 pub use listening_socket::ListeningSocket;
 
+use crate::backoff::BackoffCap;
 use crate::disk::TokioDisk;
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
@@ -127,11 +127,9 @@ impl TokioRuntime {
     }
 
     /// Sets the options of a connection between servers.
-    fn configure_link(&self, stream: &TcpStream) -> io::Result<()> {
+    fn configure_link(&self, stream: &TcpStream) -> io::Result<BackoffCap> {
         limit_unsent(stream, LINK_UNSENT_BYTES);
-        #[cfg(target_os = "linux")]
-        backoff::cap(stream, self.link_silence_max)?;
-        Ok(())
+        BackoffCap::new(stream, self.link_silence_max)
     }
 
     /// Returns the tokio runtime on which handshakes with these TLS settings run.
@@ -150,15 +148,16 @@ impl TokioRuntime {
         &self,
         stream: TcpStream,
         addr: SocketAddr,
+        cap: BackoffCap,
     ) -> io::Result<(TokioRead, TokioWrite)> {
         stream.set_nodelay(true)?;
         let (read, write) = match &self.encrypted.connect {
             Some(tls) => {
                 let handshakes = self.handshakes(tls);
                 let tls = Arc::clone(tls);
-                tls_halves(Connection::connect(stream, tls, handshakes).await?)
+                tls_halves(Connection::connect(stream, tls, handshakes).await?, cap)
             }
-            None => plain_halves(stream),
+            None => plain_halves(stream, cap),
         };
         if let Some(host) = self.encrypted.hosts.get(&addr) {
             let checked = Self::check_host(&write, &[host]);
@@ -245,25 +244,25 @@ impl Runtime for TokioRuntime {
 
     async fn connect(&self, addr: SocketAddr) -> io::Result<(TokioRead, TokioWrite)> {
         let stream = TcpStream::connect(addr).await?;
-        self.establish(stream, addr).await
+        self.establish(stream, addr, BackoffCap::default()).await
     }
 
     async fn connect_link(&self, addr: SocketAddr) -> io::Result<(TokioRead, TokioWrite)> {
         let stream = TcpStream::connect(addr).await?;
-        self.configure_link(&stream)?;
-        self.establish(stream, addr).await
+        let cap = self.configure_link(&stream)?;
+        self.establish(stream, addr, cap).await
     }
 
     fn subject(connection: &TokioWrite) -> Option<&str> {
         match connection {
-            TokioWrite::Plain(_) => None,
+            TokioWrite::Plain(..) => None,
             TokioWrite::Tls(_, identity) => identity.get()?.subject.as_deref(),
         }
     }
 
     fn check_host(connection: &TokioWrite, wanted: &[&str]) -> Result<(), String> {
         let identity = match connection {
-            TokioWrite::Plain(_) => None,
+            TokioWrite::Plain(..) => None,
             TokioWrite::Tls(_, identity) => identity.get(),
         };
         identity.map_or(Ok(()), |identity| identity.check(wanted))
@@ -310,12 +309,13 @@ fn limit_unsent(stream: &TcpStream, bytes: u32) {
     let _unsupported = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
 }
 
-fn plain_halves(stream: TcpStream) -> (TokioRead, TokioWrite) {
+fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     let (read, write) = stream.into_split();
-    (TokioRead::Plain(read), TokioWrite::Plain(write))
+    (TokioRead::Plain(read), TokioWrite::Plain(write, cap))
 }
 
-fn tls_halves(connection: Connection) -> (TokioRead, TokioWrite) {
+fn tls_halves(mut connection: Connection, cap: BackoffCap) -> (TokioRead, TokioWrite) {
+    connection.cap = cap;
     let identity = Arc::clone(&connection.identity);
     let (read, write) = split(connection);
     (TokioRead::Tls(read), TokioWrite::Tls(write, identity))
@@ -340,7 +340,7 @@ impl AsyncRead for TokioRead {
 }
 
 pub enum TokioWrite {
-    Plain(OwnedWriteHalf),
+    Plain(OwnedWriteHalf, BackoffCap),
     /// The write half, and the identity in the peer's certificate.
     Tls(WriteHalf<Connection>, Arc<OnceLock<Identity>>),
 }
@@ -364,21 +364,24 @@ impl AsyncWrite for TokioWrite {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            TokioWrite::Plain(write) => Pin::new(write).poll_write(cx, bytes),
+            TokioWrite::Plain(write, cap) => {
+                cap.refresh(write.as_ref());
+                Pin::new(write).poll_write(cx, bytes)
+            }
             TokioWrite::Tls(write, _) => Pin::new(write).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            TokioWrite::Plain(write) => Pin::new(write).poll_flush(cx),
+            TokioWrite::Plain(write, _) => Pin::new(write).poll_flush(cx),
             TokioWrite::Tls(write, _) => Pin::new(write).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            TokioWrite::Plain(write) => Pin::new(write).poll_shutdown(cx),
+            TokioWrite::Plain(write, _) => Pin::new(write).poll_shutdown(cx),
             TokioWrite::Tls(write, _) => Pin::new(write).poll_shutdown(cx),
         }
     }
@@ -419,23 +422,20 @@ impl Listener for TokioListener {
         let (at, accepted) = poll_fn(|cx| self.poll_accept(cx)).await;
         let (stream, addr) = accepted?;
         stream.set_nodelay(true)?;
-        if self.accepts_links {
-            self.runtime.configure_link(&stream)?;
+        let cap = if self.accepts_links {
+            self.runtime.configure_link(&stream)?
         } else {
             limit_unsent(&stream, CLIENT_UNSENT_BYTES);
-        }
+            BackoffCap::default()
+        };
         let encryption = &self.sockets[at].1;
         let accepts_plaintext = matches!(encryption, Encryption::Both(_));
         let (read, write) = match encryption {
-            Encryption::Plain => plain_halves(stream),
+            Encryption::Plain => plain_halves(stream, cap),
             Encryption::Tls(tls) | Encryption::Both(tls) => {
                 let (tls, handshakes) = (Arc::clone(tls), self.runtime.handshakes(tls).clone());
-                tls_halves(Connection::accepted(
-                    stream,
-                    tls,
-                    accepts_plaintext,
-                    handshakes,
-                ))
+                let connection = Connection::accepted(stream, tls, accepts_plaintext, handshakes);
+                tls_halves(connection, cap)
             }
         };
         Ok(Accepted { read, write, addr })
@@ -500,7 +500,7 @@ mod tests {
         let (_read, dialled) = runtime.connect_link(addr).await.unwrap();
         let accepted = listener.accept().await.unwrap();
         for write in [&dialled, &accepted.write] {
-            let TokioWrite::Plain(half) = write else {
+            let TokioWrite::Plain(half, _) = write else {
                 panic!("the runtime has no TLS settings");
             };
             let stream: &TcpStream = half.as_ref();

@@ -25,6 +25,10 @@ impl<S> TimeSliced<S> {
         let began = None;
         TimeSliced { stream, began }
     }
+
+    pub(crate) fn get_ref(&self) -> &S {
+        &self.stream
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for TimeSliced<S> {

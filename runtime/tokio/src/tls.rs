@@ -6,6 +6,7 @@
 //! A handshake costs as much as a thousand requests, and any host can start one, so handshakes run
 //! on dedicated threads.
 
+use crate::backoff::BackoffCap;
 use crate::certificate::Certificate;
 use crate::signature::PROVIDER;
 use crate::store::Source;
@@ -439,6 +440,7 @@ pub struct Connection {
     /// The waker of a task that waits to write. Only reads advance the handshake, so the reader
     /// wakes this task afterwards.
     writer: Option<Waker>,
+    pub(crate) cap: BackoffCap,
 }
 
 enum State {
@@ -492,6 +494,7 @@ impl Connection {
             state,
             identity: Arc::default(),
             writer: None,
+            cap: BackoffCap::default(),
         }
     }
 
@@ -568,16 +571,24 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        match &mut self.state {
-            State::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
-            State::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
+        let this = self.get_mut();
+        match &mut this.state {
+            State::Tls(stream) => {
+                let (socket, _) = stream.get_ref();
+                this.cap.refresh(socket.get_ref());
+                Pin::new(stream).poll_write(cx, bytes)
+            }
+            State::Plain(stream) => {
+                this.cap.refresh(stream);
+                Pin::new(stream).poll_write(cx, bytes)
+            }
             State::Failed => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
             State::Accepted(_) | State::Handshake(_) => {
-                self.writer = Some(cx.waker().clone());
+                this.writer = Some(cx.waker().clone());
                 Poll::Pending
             }
         }

@@ -143,7 +143,10 @@ impl fmt::Display for Settings {
             writeln!(f, "waiting    a stalled server postpones the plan")?;
         }
         if self.capped_backoff {
-            writeln!(f, "tcp        back-off between servers capped at 1 s")?;
+            writeln!(
+                f,
+                "tcp        back-off between servers capped at 1 s or two round trips"
+            )?;
         }
         if self.peer_links != PeerLinks::default() {
             writeln!(f, "peer links {}", self.peer_links)?;
