@@ -3,7 +3,9 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Evidence, Outcome, counts, counts_in_rows, describe_triggers, seconds};
+use crate::rundir::{
+    Evidence, Outcome, Verdict, counts, counts_in_rows, describe_triggers, seconds,
+};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, TimelineEntry, printable};
 use serde::Serialize;
@@ -19,6 +21,8 @@ const TIMELINE_HEADING: &str = "\nbefore the violation (times in seconds; sN is 
 #[derive(Debug, Serialize)]
 pub struct Summary {
     pub outcome: Outcome,
+    /// The commit of the simulator that has recorded the run.
+    pub commit: String,
     #[serde(skip)]
     meaning: Option<Meaning>,
     pub voters: u16,
@@ -88,6 +92,7 @@ impl Summary {
             .map(|workload| format!("{} (clients: {})", workload.kind, workload.clients));
         let servers = lanes.servers.iter();
         Summary {
+            commit: run.commit.clone(),
             reduced: run.reduced.clone(),
             epoch_noun: lanes.epoch_noun,
             outcome: run.outcome.clone(),
@@ -145,6 +150,12 @@ impl Summary {
         }
         line("seed", outcome.seed.to_string());
         line("fingerprint", printable(&outcome.fingerprint));
+        if outcome.verdict != Verdict::Valid {
+            line(
+                "simulator",
+                format!("at commit {}", printable(&self.commit)),
+            );
+        }
         if let Some(system) = &outcome.system {
             line("system", printable(&system.to_string()));
         }
@@ -508,6 +519,7 @@ mod tests {
         for part in [
             "invalid: P5 monotonic-reads",
             "- went back",
+            "at commit c0ffee",
             "3 servers",
             "started 2 times",
             "LLLL",

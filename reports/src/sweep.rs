@@ -7,8 +7,8 @@ use crate::checks::Checks;
 use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{
-    Check, Error, EventCounts, ExcusedStop, Identity, Outcome, commit_of, counted, counts,
-    cpu_shares, ratio,
+    Check, Error, EventCounts, ExcusedStop, Identity, Outcome, commit_line, commit_of, counted,
+    counts, cpu_shares, ratio,
 };
 use crate::search::{SearchSummary, SearchTally};
 use crate::timeline::printable;
@@ -879,7 +879,7 @@ impl fmt::Display for SweepSummary {
             writeln!(f, "{name:<10} {failure}")?;
         }
         if !self.failures.is_empty() || !self.not_run.is_empty() {
-            writeln!(f, "simulator  at commit {}", self.commit)?;
+            writeln!(f, "{}", commit_line(&self.commit))?;
         }
         for absent in self.describe_absent() {
             writeln!(f, "{:<10} {absent}", "not seen")?;

@@ -161,7 +161,7 @@ fn report(system: &Gamekeeper, scenario: &Scenario, run: &Run) -> String {
     }
     let saved = save(system, &name, scenario, run);
     let saved = saved.unwrap_or_else(|error| format!("not saved  {error:#}"));
-    let outcome = run.outcome.print(&replay);
+    let outcome = run.outcome.print(&replay, build_info::commit());
     format!("{}\n{outcome}{saved}", scenario.headline())
 }
 

@@ -229,6 +229,12 @@ impl RunDir {
     }
 }
 
+/// Formats the line that accompanies every printed failure, because a seed has another run at another
+/// commit.
+pub fn commit_line(commit: &str) -> String {
+    format!("simulator  at commit {commit}")
+}
+
 /// Returns the commit in a revision, without the hash of the binary that follows it.
 pub fn commit_of(revision: &str) -> &str {
     revision

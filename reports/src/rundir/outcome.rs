@@ -427,8 +427,9 @@ impl Outcome {
         text
     }
 
-    /// Formats the summary of the run. `replay` is the command that replays it.
-    pub fn print(&self, replay: &str) -> String {
+    /// Formats the summary of the run. `replay` is the command that replays it, and `commit` is that
+    /// of the simulator.
+    pub fn print(&self, replay: &str, commit: &str) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: &str| out += &format!("{name:<10} {text}\n");
         let sources = || self.citations().map(|citation| citation.source);
@@ -503,6 +504,9 @@ impl Outcome {
         }
         line("fingerprint", &self.fingerprint);
         line("replay", replay);
+        if self.verdict != Verdict::Valid {
+            out += &(super::commit_line(commit) + "\n");
+        }
         out
     }
 
@@ -586,11 +590,11 @@ mod tests {
             .map(|number| (format!("kind-{number}"), 1))
             .collect();
         outcome.skipped = outcome.faults.clone();
-        let text = outcome.print("");
+        let text = outcome.print("", "");
         assert!(text.lines().all(|line| line.len() < 240), "{text}");
         assert!(text.contains("kind-10 1, ") && text.contains(" more\n"));
         outcome.verdict = Verdict::invalid("P5", Vec::new());
-        assert!(outcome.print("").contains("kind-98 1\n"));
+        assert!(outcome.print("", "").contains("kind-98 1\n"));
     }
 
     #[test]

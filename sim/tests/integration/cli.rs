@@ -268,6 +268,9 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     let again = sim(&["--scenario", out, "--out", &format!("{out}.run")]);
     let ran = String::from_utf8(again.stdout).expect("the text is UTF-8");
     assert_eq!(again.status.code(), Some(1), "{ran}");
+    for text in [&printed, &ran] {
+        assert!(text.contains("\nsimulator  at commit "), "{text}");
+    }
     assert_eq!(
         failure(&printed, "fails      "),
         failure(&ran, "verdict    invalid: "),

@@ -82,7 +82,7 @@ fn verdict_with_second_client(is_stuck: bool) -> String {
     });
     let file = ScenarioFile::parse(SCENARIO).unwrap();
     let scenario = file.resolve(&system, Some(3), None).unwrap();
-    system.run(&scenario, Keep::Outcome).outcome.print("")
+    system.run(&scenario, Keep::Outcome).outcome.print("", "")
 }
 
 #[test]

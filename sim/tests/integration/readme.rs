@@ -25,7 +25,7 @@ fn first_seed_is_cheap_and_shows_a_partition_a_crash_and_a_disk_fault() {
                 fault.family() == family && outcome.faults.contains_key(&fault.kind().to_string())
             })
     };
-    let report = outcome.print("");
+    let report = outcome.print("", "");
     assert_eq!(outcome.verdict.name(), "valid", "{report}");
     let remedy = format!("choose another seed for the README:\n{report}");
     assert!(outcome.events <= EVENTS_MAX, "{remedy}");

@@ -60,7 +60,7 @@ fn trigger_that_never_fires_is_reported_and_does_not_change_the_run() {
     let [with, without] = [waiting, restart_with("")]
         .map(|scenario| Gamekeeper::default().run(&scenario, Keep::Outcome).outcome);
     assert_eq!(with.fingerprint, without.fingerprint);
-    assert!(with.print("").contains("never fired: `sent Successor`"));
+    assert!(with.print("", "").contains("never fired: `sent Successor`"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::{System, build_info, sweep};
 use anyhow::{Context as _, anyhow};
 use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::output;
+use gamekeeper_reports::rundir::commit_line;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -84,6 +85,7 @@ impl AmplifyArgs {
             amplified.cpu_time.as_secs()
         );
         outln!("{summary}");
+        outln!("{}", commit_line(build_info::commit()));
         written.map_err(at_out)?;
         let is_better = amplified
             .found

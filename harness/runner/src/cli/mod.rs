@@ -4,6 +4,7 @@
 //! input (with one line on standard error), and 3 if a run was unknown, vacuous or not executed.
 //! Results go to standard output, progress bars and errors to standard error.
 
+use crate::build_info;
 use crate::rundir::{self, REVISION, first_difference};
 use crate::scenario::{
     INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, permille, quoted, replay_flags,
@@ -21,7 +22,7 @@ use gamekeeper_reports::cli::{
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::{SHARDS_MAX, Seeds, recorded_start_time};
-use gamekeeper_reports::rundir::{Error, Outcome, RunDir, SCENARIO, Verdict, archive};
+use gamekeeper_reports::rundir::{Error, Outcome, RunDir, SCENARIO, Verdict, archive, commit_line};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
@@ -623,9 +624,12 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> any
     };
     if args.json {
         outln!("{}", run.outcome.to_json());
+        if code != 0 {
+            print_error(&commit_line(build_info::commit()));
+        }
     } else {
         let replay = replay_line(system, &scenario, file.as_deref());
-        out!("{}", run.outcome.print(&replay));
+        out!("{}", run.outcome.print(&replay, build_info::commit()));
         if code == 0
             && let Some(text) = file.and_then(|path| fs::read_to_string(path).ok())
             && let Some(origin) = shrink::origin_in(&text).map(Path::new)
@@ -901,7 +905,7 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> anyh
     };
     let path = quoted(&dir.display().to_string());
     let again = format!("{} replay {path}", system.replay_command());
-    out!("{}", run.outcome.print(&again));
+    out!("{}", run.outcome.print(&again, build_info::commit()));
     let mut changed = rundir::changed_inputs(dir, &run);
     changed.extend(system.other_changes(dir));
     for path in &changed {
@@ -1089,6 +1093,7 @@ fn shrink_to<S: System>(
     };
     outln!("runs       {}{end}", shrunk.runs);
     outln!("shrunk to  {}", out.display());
+    outln!("{}", commit_line(build_info::commit()));
     let run = progress::show(system, || system.run(&shrunk.scenario, Keep::Everything));
     let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
     rundir::write(system, &dir, &shrunk.scenario, &run)?;

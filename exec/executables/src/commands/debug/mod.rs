@@ -17,6 +17,7 @@ use agent::{Agent, Cause, Role};
 use choice::Selection;
 use gamekeeper_linux::source::Tree;
 use gamekeeper_reports::cli::print_error;
+use gamekeeper_reports::rundir::{commit_line, commit_of};
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::{Keep, rundir};
 use gamekeeper_world::lock;
@@ -85,7 +86,11 @@ impl DebugArgs {
             };
             system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, options)
         };
-        print(&format!("verdict    {}\n", recorded.outcome.verdict))?;
+        let commit = commit_line(commit_of(&recorded.revision));
+        print(&format!(
+            "verdict    {}\n{commit}\n",
+            recorded.outcome.verdict
+        ))?;
         let lifetimes = Arc::new(Mutex::default());
         let survey = replay(Role::Survey(lifetimes.clone()))?;
         check_replay(system, &self.run, &recorded, &survey)?;

@@ -14,6 +14,7 @@ use crate::run::recorder::{Recorder, State};
 use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
 use gamekeeper_linux::inputs::is_listing;
+use gamekeeper_reports::rundir::{commit_line, commit_of};
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
 use gamekeeper_runner::{Keep, Run, System};
@@ -66,8 +67,9 @@ impl ExportArgs {
             "examine files/"
         };
         print(&format!(
-            "verdict    {}\n{}exported   {}\nnext       {step} in each state, to find the first that shows the failure\n",
+            "verdict    {}\n{}\n{}exported   {}\nnext       {step} in each state, to find the first that shows the failure\n",
             recorded.outcome.verdict,
+            commit_line(commit_of(&recorded.revision)),
             report::list(&states),
             self.out.join("README.md").display()
         ))
