@@ -50,6 +50,9 @@ ci/steps/regressions.sh
 step "the tests reuse the build of sim"
 ci/steps/shared-build.sh
 
+step "the compiler gets our flags"
+ci/steps/flags.sh
+
 check_simulator() {
     step "smoke sweep"
     nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..4}" --jobs 2

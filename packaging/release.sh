@@ -72,10 +72,14 @@ step_check() {
 
 # RUSTC_FLAGS CARGO_ARGUMENT...: builds the server's packages. The flags are the elements of a TOML array.
 compile() {
-  [ -z "${RUSTFLAGS:-}" ] || fail "unset RUSTFLAGS, which would replace the flags of this script"
-  # With --target, the flags do not apply to procedural macros, which cannot be static.
+  local variable
+  for variable in RUSTFLAGS CARGO_ENCODED_RUSTFLAGS; do
+    [ -z "${!variable+set}" ] || fail "unset $variable, which would replace the flags of this script even if it is empty"
+  done
+  # With --target, the flags do not apply to procedural macros, which cannot be static. Cargo would
+  # ignore `build.rustflags`, because .cargo/config.toml has flags for a target.
   cargo build --locked --profile "$profile" --target "$triple" -p gamekeeper -p gamekeeper-cli \
-    --config "build.rustflags=[$1]" "${@:2}"
+    --config "target.$triple.rustflags=[$1]" "${@:2}"
 }
 
 step_train() {

@@ -13,6 +13,7 @@ mod testbed;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use gamekeeper_core::base::{ConnId, ServerId, Zxid};
 use gamekeeper_core::proto::{Acl, CreateOp, CreateRequest, MultiOp, Request, WriteRequest};
+use gamekeeper_testing::bench_size;
 use std::cell::LazyCell;
 use testbed::Cluster;
 
@@ -130,7 +131,7 @@ fn commit(c: &mut Criterion) {
     let mut group = c.benchmark_group("commit");
     group.throughput(Throughput::Elements(BURST_WRITES));
     for voters in [1, 3] {
-        for nodes in [1, 1_000_000] {
+        for nodes in [1, bench_size(1_000, 1_000_000)] {
             // Lazy, so that a benchmark that is filtered out does not build its tree.
             let mut ensemble = LazyCell::new(|| Ensemble::new(voters, nodes));
             let name = format!("servers={voters}/znodes={nodes}");

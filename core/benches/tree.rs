@@ -7,6 +7,7 @@ use gamekeeper_core::base::{Epoch, SessionId, Zxid};
 use gamekeeper_core::proto::{Acl, CreateOp};
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::txn::{self, CreateTxn, Txn, TxnHeader};
+use gamekeeper_testing::bench_size;
 use std::hint::black_box;
 
 const GROUPS: usize = 100;
@@ -76,7 +77,7 @@ fn create(path: String) -> Txn {
 }
 
 fn apply(c: &mut Criterion) {
-    for nodes in [1_000, 100_000] {
+    for nodes in [1_000, bench_size(2_000, 100_000)] {
         let mut group = c.benchmark_group(format!("apply/{nodes}"));
         let mut bench = TreeBench::new(nodes);
         let mut i = 0usize;
@@ -116,9 +117,10 @@ fn apply(c: &mut Criterion) {
 }
 
 fn snapshot(c: &mut Criterion) {
-    let mut group = c.benchmark_group("snapshot/100000");
+    let nodes = bench_size(2_000, 100_000);
+    let mut group = c.benchmark_group(format!("snapshot/{nodes}"));
     group.sample_size(10);
-    let mut bench = TreeBench::new(100_000);
+    let mut bench = TreeBench::new(nodes);
     let mut body = Vec::new();
     group.bench_function("write", |b| {
         b.iter(|| {

@@ -56,9 +56,10 @@ pub mod trace;
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulator needs `--cfg madsim`: run the command again with RUSTFLAGS='--cfg madsim', or \
-     add `build.rustflags = [\"--cfg\", \"madsim\"]` to your project's .cargo/config.toml. \
-     `cargo install --git` does not read that file, and RUSTFLAGS overrides it"
+    "the simulator needs `--cfg madsim`. If RUSTFLAGS is set, add `--cfg madsim` to it, because it \
+     overrides Cargo's configuration. Otherwise add \
+     `target.'cfg(all())'.rustflags = [\"--cfg\", \"madsim\"]` to your project's .cargo/config.toml. \
+     `cargo install --git` does not read that file, and needs RUSTFLAGS='--cfg madsim'"
 );
 
 pub use backoff::{Backoff, RTO_NS_MIN};

@@ -14,6 +14,16 @@ pub fn size<T>(small: T, full: T) -> T {
     }
 }
 
+/// Selects the size of a benchmark: `full` in `cargo bench`, and `small` in `cargo test --all-targets`,
+/// which runs it once without optimisation.
+pub fn bench_size<T>(small: T, full: T) -> T {
+    if env::args_os().any(|argument| argument == "--bench") {
+        full
+    } else {
+        small
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
