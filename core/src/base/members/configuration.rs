@@ -132,6 +132,15 @@ impl Configuration {
         }
     }
 
+    /// Drafts the final configuration of a joint one, which has only the incoming members. For any
+    /// other configuration, this is a copy.
+    pub fn finished(&self) -> Configuration {
+        Configuration {
+            outgoing: None,
+            ..self.clone()
+        }
+    }
+
     /// Drafts the configuration that adds the removed servers of `draft` again, as observers. They
     /// can catch up only after this step.
     pub fn with_former_members_of(&self, draft: &Configuration) -> Configuration {

@@ -6,7 +6,7 @@
 //!
 //! In etcd: `server/etcdserver/bootstrap.go`.
 
-use super::reconfiguration::refresh_addresses;
+use super::addresses::refresh_addresses;
 use crate::base::event::Payload;
 use crate::base::{
     EnsembleId, Epoch, Event, FeatureLevel, Mono, Now, Probe, Problem, ReplicaId, ServerId, Zxid,

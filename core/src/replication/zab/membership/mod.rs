@@ -1,6 +1,8 @@
 //! How servers create, join, rejoin and change an ensemble.
 
+mod addresses;
 pub mod bootstrap;
+mod change;
 pub mod problems;
 pub mod reconfiguration;
 pub mod repair;
