@@ -109,6 +109,36 @@ impl Configuration {
         }
     }
 
+    /// True if a leader may append this configuration to a log whose last configuration is `last`,
+    /// and whose last committed one is `committed`. The leader's epoch must be established.
+    ///
+    /// Only the voting replicas of each side matter, so observers, addresses and the feature level
+    /// may change at any time. The rule makes the incoming voters of `committed` a side of every
+    /// configuration that can follow it uncommitted, in any log. Any two of their quorums therefore
+    /// share a replica.
+    ///
+    /// In etcd: `confchange.Changer`, and the check of `pendingConfIndex`.
+    pub fn may_follow(&self, last: &Configuration, committed: &Configuration) -> bool {
+        if self.has_same_voters(last) {
+            return true;
+        }
+        // Until the previous change is committed, a quorum of the voters before it can elect a leader
+        // that lacks it. Two changes on, a quorum need not meet that one: both would commit, and one
+        // of them would lose its acknowledged writes.
+        let is_previous_committed = last.has_same_voters(committed);
+        // Until this change is committed, `last` can elect a leader too. Without a majority of its
+        // incoming voters, a quorum of this configuration could again commit beside that leader's.
+        let kept = self.outgoing.as_ref().unwrap_or(&self.members);
+        let keeps_incoming_voters = voters(kept).eq(voters(&last.members));
+        is_previous_committed && keeps_incoming_voters
+    }
+
+    /// True if both configurations have the same sides, with the same voting replicas.
+    fn has_same_voters(&self, other: &Configuration) -> bool {
+        let mut pairs = self.sides().zip(other.sides());
+        self.is_joint() == other.is_joint() && pairs.all(|(a, b)| voters(a).eq(voters(b)))
+    }
+
     /// Drafts the joint configuration that leads to `roles`. `synced` lists the replicas that are
     /// caught up. A voter in that list gets the incarnation listed there, and any other voter keeps
     /// its current one.
@@ -513,6 +543,115 @@ mod tests {
         let joint = old.joint(&old.roles(), &[(ServerId(3), Incarnation::new(2))].into());
         assert!(!is_quorum(&joint, &[(1, 1), (3, 2)]));
         assert!(is_quorum(&joint, &[(1, 1), (2, 1)]));
+    }
+
+    /// Every set of voters in which each server has no vote, or one of two incarnations.
+    fn all_sides(servers: u16) -> Vec<MemberEntries> {
+        let mut sides = vec![MemberEntries::new()];
+        for server in (1..=servers).map(ServerId) {
+            for side in sides.clone() {
+                for incarnation in [1, 2] {
+                    let member = MemberEntry {
+                        incarnation: Some(Incarnation::new(incarnation)),
+                        ..MemberEntry::default()
+                    };
+                    let mut larger = side.clone();
+                    larger.insert(server, member);
+                    sides.push(larger);
+                }
+            }
+        }
+        sides.retain(|side| !side.is_empty());
+        sides
+    }
+
+    /// A configuration, and whether each subset of the replicas is a quorum of it. The index of a
+    /// subset has a bit for each replica.
+    struct Quorums {
+        configuration: Configuration,
+        is_quorum: Vec<bool>,
+    }
+
+    impl Quorums {
+        fn of_all_configurations(servers: u16) -> Vec<Quorums> {
+            let bit = |voter: ReplicaId| {
+                let is_second = voter.incarnation == Incarnation::new(2);
+                1 << (2 * (voter.server.0 - 1) + u16::from(is_second))
+            };
+            let sides = all_sides(servers);
+            let mut all = Vec::new();
+            for members in &sides {
+                for outgoing in sides.iter().cloned().map(Some).chain([None]) {
+                    let configuration = Configuration {
+                        outgoing,
+                        ..Configuration::first(Zxid(1), EnsembleId::new(9), members.clone())
+                    };
+                    let is_quorum = (0..1_u32 << (2 * servers))
+                        .map(|subset| configuration.is_quorum(|voter| subset & bit(voter) != 0))
+                        .collect();
+                    all.push(Quorums {
+                        configuration,
+                        is_quorum,
+                    });
+                }
+            }
+            all
+        }
+
+        #[track_caller]
+        fn assert_intersect(&self, other: &Quorums) {
+            // In reverse order, each subset meets its complement.
+            let mut partitions = self.is_quorum.iter().zip(other.is_quorum.iter().rev());
+            assert!(
+                !partitions.any(|(one, rest)| *one && *rest),
+                "disjoint quorums: {:?} and {:?}",
+                self.configuration,
+                other.configuration
+            );
+        }
+    }
+
+    #[test]
+    fn quorums_intersect_in_all_chains_of_uncommitted_configurations() {
+        let servers = gamekeeper_testing::size(2, 3);
+        let all = Quorums::of_all_configurations(servers);
+        let successors = |last: &Quorums, committed: &Quorums| {
+            Vec::from_iter(all.iter().filter(|next| {
+                next.configuration
+                    .may_follow(&last.configuration, &committed.configuration)
+            }))
+        };
+        for committed in &all {
+            let firsts = successors(committed, committed);
+            // A copy, a joint configuration for each set of voters, and a final configuration.
+            assert!(firsts.len() > all_sides(servers).len());
+            for first in &firsts {
+                committed.assert_intersect(first);
+                for second in successors(first, committed) {
+                    committed.assert_intersect(second);
+                    // Another leader may have continued `committed` with any of the others.
+                    for other in &firsts {
+                        other.assert_intersect(second);
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_change_of_the_voters_waits_for_the_previous_one() {
+        let old = configuration(3, 0);
+        let joint = old.joint(&Members::numbered(2, 1).roles(), &BTreeMap::new());
+        let raised = Configuration {
+            level: FeatureLevel(7),
+            ..joint.clone()
+        };
+        assert!(raised.may_follow(&joint, &old));
+        assert!(!joint.finished().may_follow(&raised, &old));
+        assert!(joint.finished().may_follow(&raised, &joint));
+        let observed = configuration(3, 2);
+        assert!(observed.may_follow(&old, &old));
+        assert!(joint.may_follow(&observed, &old));
     }
 
     #[test]

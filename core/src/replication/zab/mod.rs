@@ -34,7 +34,7 @@
 //! the entry from a voter, even if a crash interrupts it (`syncplan::plan`).
 //!
 //! The quorums of consecutive configurations overlap, and the voters change only once the previous change
-//! is committed (`leader/membership.rs`). A candidate that has missed two changes therefore needs a voter
+//! is committed (`Configuration::may_follow`). A candidate that has missed two changes therefore needs a voter
 //! that has the first one, and finds that voter ahead.
 //!
 //! The argument assumes that peers follow the protocol, that an interrupted truncation or installation keeps

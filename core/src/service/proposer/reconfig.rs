@@ -85,7 +85,7 @@ impl Reconfigs {
         if self.config.is_standalone {
             return Err(ErrorCode::Unimplemented);
         }
-        let current = current.ok_or(ErrorCode::Unimplemented)?;
+        let (current, applied) = current.zip(applied).ok_or(ErrorCode::Unimplemented)?;
         if current.is_joint() || self.waits.iter().any(|wait| !wait.returning.is_empty()) {
             return Err(ErrorCode::ReconfigInProgress);
         }
@@ -96,9 +96,13 @@ impl Reconfigs {
         };
         if !roles.has_majority(|id| self.synced.contains_key(&id) || returns(id)) {
             Err(ErrorCode::NewConfigNoQuorum)
-        } else if applied.is_some_and(Configuration::is_joint) {
-            // Only after all checks, because the caller reports `NoAuth` for any draft.
-            Ok(Draft::Later)
+        } else if !joint.may_follow(current, applied) {
+            if applied.is_joint() {
+                // Only after all checks, because the caller reports `NoAuth` for any draft.
+                Ok(Draft::Later)
+            } else {
+                Err(ErrorCode::ReconfigInProgress)
+            }
         } else if roles.voters.into_iter().any(returns) {
             Ok(Draft::Observers(current.with_former_members_of(&joint)))
         } else {
@@ -172,8 +176,7 @@ impl Reconfigs {
     }
 }
 
-/// Drafts the joint configuration that a request asks for. `current` must be committed or differ
-/// from the committed one in addresses and observers only.
+/// Drafts the joint configuration that a request asks for.
 ///
 /// # Errors
 /// Why the request is rejected.

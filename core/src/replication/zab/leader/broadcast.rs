@@ -16,12 +16,24 @@ use crate::replication::zab::step_down::Transition;
 
 impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
+    ///
+    /// # Panics
+    /// If the entry is a configuration that may not follow the last one.
     pub fn propose(&mut self, local: &mut LocalState, entry: Entry, out: &mut Vec<ZabOutput>) {
         assert!(self.is_established(), "a proposal in {:?}", self.phase);
         local.epochs.assert_current(self.epoch);
         let zxid = entry.zxid;
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "the proposal has an unexpected zxid");
+        if let Ok(Some(configuration)) = entry.configuration() {
+            // Invariant 6. Every drafter passes here, whatever made it change the configuration.
+            let last = local.expect_configuration();
+            let committed = local.history.last_delivered_configuration();
+            assert!(
+                committed.is_some_and(|committed| configuration.may_follow(last, committed)),
+                "{configuration:?} may not follow {last:?} while {committed:?} is committed"
+            );
+        }
         self.next_counter += 1;
         let payload = Payload::Shared(entry.payload.clone());
         out.push(Event::Proposed { zxid, payload }.into());

@@ -1,9 +1,9 @@
 //! Decides when an established leader begins to serve, and when it proposes a configuration.
 //!
-//! Invariant: the voters change only through a joint configuration, and only once the previous change is
-//! committed. Two sources draft configurations: this module, and `service::proposer::reconfig` for clients.
-//! The service orders them, and drops a draft whose predecessor is no longer the last configuration.
-//! `Leader::propose` relies on that.
+//! [`Configuration::may_follow`] says which configuration may follow which, and `Leader::propose` asserts
+//! it. Three sources draft configurations: this module, [`upgrade`](super::upgrade), and
+//! `service::proposer::reconfig` for clients. The service orders them, and drops a draft whose predecessor
+//! is no longer the last configuration. Admission and the trial only delay a change, for the sake of liveness.
 
 use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};

@@ -22,7 +22,7 @@ pub fn next_configuration(
     admissible: &BTreeMap<ServerId, Incarnation>,
 ) -> Option<Configuration> {
     // Invariant 6. Each draft keeps the incoming voters of `current`, as its only or as its outgoing
-    // voters. Two quorums could otherwise be disjoint.
+    // voters, so it satisfies `Configuration::may_follow`.
     let mut next = match choose_change(local, current, synced, admissible) {
         Change::Wait => current.clone(),
         Change::Finish => current.finished(),
