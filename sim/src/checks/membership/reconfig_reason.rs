@@ -11,12 +11,14 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Step};
 use crate::model::per_server::PerServer;
 use crate::setup::exemption::Exemption;
-use gamekeeper_core::base::{ConnId, EnsembleId, Epoch, Event, Mono, ServerId, Zxid};
+use gamekeeper_core::base::event::Payload;
+use gamekeeper_core::base::{ConnId, EnsembleId, Epoch, Event, Mono, ServerId, SessionId, Zxid};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::proto::{
     ErrorCode, OpCode, ReconfigRequest, ReplyHeader, Request, WriteRequest,
 };
 use gamekeeper_core::server::Output;
+use gamekeeper_core::txn;
 use gamekeeper_workload::SUPER_CREDENTIALS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -66,10 +68,17 @@ impl Check for ReconfigReason {
                     pending.may_be_resent = true;
                 }
             }
-            Fact::Output(step, Output::Event(Event::Proposed { zxid, .. }))
+            Fact::Output(step, Output::Event(Event::Proposed { zxid, payload }))
                 if !ledger.requests.is_empty() =>
             {
                 if let Some(last) = own.log.last() {
+                    if is_accepted_request(payload) {
+                        findings.require(Invariant::ReconfigReason, !last.is_joint(), || {
+                            seen.cite(format!(
+                                "accepts a reconfig at zxid {zxid}, although another is in progress"
+                            ))
+                        });
+                    }
                     let leader = own.leader_state(seen, step, zxid.epoch(), model);
                     if ledger.leader_at(last.ensemble, *zxid) != Some(&leader) {
                         ledger.leaders.insert((last.ensemble, *zxid), leader);
@@ -87,6 +96,15 @@ impl Check for ReconfigReason {
             _ => {}
         }
     }
+}
+
+/// True if a proposal is the configuration that a client has requested.
+fn is_accepted_request(payload: &Payload) -> bool {
+    let Payload::Shared(bytes) = payload else {
+        return false;
+    };
+    matches!(txn::decode_configuration(bytes), Ok(Some(_)))
+        && txn::decode(bytes).is_ok_and(|(header, _)| header.session != SessionId::NONE)
 }
 
 /// The requests and the decisions of all processes.
@@ -524,6 +542,23 @@ mod tests {
             script.assert_violates(Invariant::ReconfigReason);
             script.assert_cites(evidence);
         }
+    }
+
+    #[test]
+    fn request_waits_for_the_final_configuration() {
+        let accept_after = |last: Configuration| {
+            let next = txn::Txn::Configuration(joint(z(1, 2), &[1, 2]).into());
+            let accepted = Event::Proposed {
+                zxid: z(1, 2),
+                payload: Payload::Shared(entry(z(1, 2), SESSION, &next).payload),
+            };
+            let events = [Event::Configuration(last.into()), accepted];
+            exchange(SUPER_CREDENTIALS, removal("3", -1), &events, ErrorCode::Ok)
+        };
+        accept_after(configuration(z(1, 1), &[1, 2, 3])).assert_holds(Invariant::ReconfigReason);
+        let script = accept_after(joint(z(1, 1), &[1, 2, 3]));
+        script.assert_violates(Invariant::ReconfigReason);
+        script.assert_cites("another is in progress");
     }
 
     #[test]
