@@ -26,10 +26,17 @@ pub enum BootError {
     #[error("{RETIRED}")]
     Retired,
     #[error(
-        "the data directory belongs to server {0}: correct the file myid, or mount the right disk. To add this \
-         server to an ensemble under its new id, move the directory `gamekeeper` out of dataDir and dataLogDir"
+        "the data directory belongs to server {0}, and may be the last copy of its data: write {0} to the file myid, \
+         or mount the right disk. Only if the other voters have a leader and serve that data, you can add this server \
+         under its new id: move the directory `gamekeeper` out of dataDir and dataLogDir"
     )]
     OtherServer(ServerId),
+    #[error(
+        "the data directory belongs to server {0}, which was standalone or the only voter, so it may be the last copy \
+         of the data. One server must keep this directory and that id: write {0} to its file myid, and list its host \
+         as server.{0} in every zoo.cfg. New servers take the other ids, and fetch the data from server {0}"
+    )]
+    OtherSoleVoter(ServerId),
     #[error(
         "the data directory belongs to an ensemble with {0}, but zoo.cfg lists no other server. Add the server.N \
          lines. If the other servers are lost, run `gamekeeper recover`. For an independent copy, use `gamekeeper \
@@ -150,7 +157,20 @@ impl Boot {
             && owner != config.me
             && self.ensemble().is_some()
         {
-            return Err(BootError::OtherServer(owner));
+            let replica = ReplicaId {
+                server: owner,
+                ..self.replica
+            };
+            // The epoch record follows only the delivered configurations, so it can lag behind the log.
+            let is_sole_voter = self.epochs.is_sole_voter
+                || self
+                    .configuration()
+                    .is_some_and(|last| last.is_sole_voter(replica));
+            return Err(if is_sole_voter {
+                BootError::OtherSoleVoter(owner)
+            } else {
+                BootError::OtherServer(owner)
+            });
         }
         if !config.file.is_standalone() {
             return Ok(());

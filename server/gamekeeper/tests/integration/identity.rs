@@ -124,6 +124,49 @@ fn a_copy_of_a_directory_does_not_run_under_another_id() {
     }
 }
 
+/// Makes the stopped sole voter `all[0]`, which has the node `/data`, server 3 of three. Then does what
+/// its error says.
+fn grow_under_a_new_id(mut all: [Host; 3]) {
+    let start_with_ids = |all: &mut [Host; 3], ids: [u16; 3]| {
+        for (host, id) in all.iter_mut().zip(ids) {
+            host.id = id;
+            std::fs::write(host.path("data/myid"), id.to_string()).expect("writes");
+        }
+        configure_all(all, "");
+        all.iter().for_each(Host::start);
+    };
+    start_with_ids(&mut all, [3, 2, 1]);
+    assert_eq!(all[0].wait_exit(), Some(1));
+    let log = all[0].read("log");
+    assert!(log.contains("One server must keep this directory and that id: write 1 to"));
+    assert!(!log.contains("move"));
+    all[2].wait_unready("waits for servers [3]:");
+    kill_all(&all);
+    start_with_ids(&mut all, [1, 2, 3]);
+    assert_nodes(&all, &["data"]);
+}
+
+#[test]
+fn a_standalone_server_under_a_new_id_is_told_how_to_keep_its_data() {
+    let all = hosts::<3>();
+    write_standalone(&all[0], "/data");
+    grow_under_a_new_id(all);
+}
+
+#[test]
+fn a_sole_voter_with_imported_data_under_a_new_id_is_told_how_to_keep_it() {
+    let [source] = hosts::<1>();
+    write_standalone(&source, "/data");
+    let from = source.path("data").display().to_string();
+    let all = hosts::<3>();
+    configure_all(&all[..1], "standaloneEnabled=false");
+    assert_eq!(all[0].run("import", &["--from", &from]).0, Some(0));
+    all[0].start();
+    assert_nodes(&all[..1], &["data"]);
+    all[0].kill();
+    grow_under_a_new_id(all);
+}
+
 /// Runs the server standalone and creates a node.
 fn write_standalone(host: &Host, path: &str) {
     host.configure("", "");

@@ -87,3 +87,17 @@ fn a_server_of_a_retired_ensemble_does_not_start() {
     boot.epochs.is_retired = true;
     assert_eq!(boot.check(&config(ME, 1)), Err(BootError::Retired));
 }
+
+#[test]
+fn another_id_is_rejected_with_the_remedy_for_a_sole_voter_if_the_log_or_the_record_shows_one() {
+    let renamed = config(ServerId(3), 3);
+    let mut boot = sole_voter(1);
+    boot.replica.server = renamed.me;
+    boot.epochs.is_sole_voter = false;
+    assert_eq!(boot.check(&renamed), Err(BootError::OtherSoleVoter(ME)));
+    boot.configurations.clear();
+    boot.lineage.configuration = None;
+    assert_eq!(boot.check(&renamed), Err(BootError::OtherServer(ME)));
+    boot.epochs.is_sole_voter = true;
+    assert_eq!(boot.check(&renamed), Err(BootError::OtherSoleVoter(ME)));
+}
