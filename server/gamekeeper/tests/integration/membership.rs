@@ -136,6 +136,25 @@ fn a_stateful_set_grows_from_one_to_three() {
 }
 
 #[test]
+fn servers_with_unequal_lists_do_not_report_a_listed_address_as_unknown() {
+    let all = hosts::<3>();
+    all[0].configure("", "");
+    all[0].start();
+    all[0].create("/data");
+    configure_all(&all, "");
+    all[0].configure(&lines(&all[..2]), "");
+    all.iter().for_each(Host::restart);
+    for new in &all[1..] {
+        new.wait_log("but the ensemble has");
+        assert!(!new.ask("srvr").contains("no running server lists"));
+    }
+    configure_all(&all, "");
+    all[0].restart();
+    wait_agreed(&all);
+    assert_nodes(&all, &["data"]);
+}
+
+#[test]
 fn new_servers_do_not_bootstrap_beside_a_standalone_server_that_they_list() {
     let all = hosts::<3>();
     all[0].configure("", "");

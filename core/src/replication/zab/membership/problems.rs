@@ -68,10 +68,15 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     } else if local.is_file_outdated() {
         problems.push(Problem::FileOutdated);
     }
+    // The configuration lacks a listed address until a leader serves and commits it.
+    let is_listed = |id: &ServerId| {
+        let mut lines = links.peers().filter_map(|peer| peer.file.0.get(id));
+        file.members().0.contains_key(id) || lines.any(|line| !line.is_wildcard())
+    };
     let unknown = configuration
         .members
         .iter()
-        .filter(|(id, member)| member.line.is_none() && **id != local.me());
+        .filter(|(id, member)| member.line.is_none() && **id != local.me() && !is_listed(id));
     problems.extend(some_of(unknown.map(|(id, _)| *id)).map(Problem::AddressUnknown));
     if role == Role::Looking && problems.iter().all(is_about_files) {
         problems.extend(missing_votes(local, configuration));
