@@ -349,11 +349,26 @@ fn check(path: &Path) -> anyhow::Result<()> {
         ));
     }
     let cfg = cfg?;
+    check_members(&cfg)?;
     check_keys(&cfg)?;
     if takeover::is_due(&cfg)? {
         print_line(&takeover::dry_run(&cfg)?);
     }
     print_line(&format!("{shown}: the configuration is valid"));
+    Ok(())
+}
+
+/// Rejects a configuration that asks for an ensemble but lists no member, as ZooKeeper does. The
+/// commands that only read or write the data accept it, so that the operator can save that data.
+fn check_members(cfg: &ZooCfg) -> anyhow::Result<()> {
+    if !cfg.standalone && cfg.servers.is_empty() {
+        bail!(
+            "zoo.cfg or a JVM flag sets standaloneEnabled=false, but neither zoo.cfg nor a dynamicConfigFile has a \
+             server.N line, so each such server would run alone and grant the same locks. To keep running alone with \
+             this data, remove the setting. To form an ensemble, add the server.N lines. Servers that ran alone hold \
+             different data, and an ensemble keeps the data of only one, so first save each with `gamekeeper export`"
+        );
+    }
     Ok(())
 }
 
@@ -404,6 +419,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     for warning in diagnostics.warnings {
         warn!(%warning, "configuration warning");
     }
+    check_members(&cfg)?;
     if cfg.audit == Some(AuditTarget::ServerLog) && arguments.log_level < LevelFilter::INFO {
         let hint = "raise the log level, or set gamekeeper.auditFile";
         bail!("audit.enable needs --log-level info: {hint}");

@@ -127,6 +127,17 @@ fn the_members_of_another_image_stop_a_standalone_server() {
 }
 
 #[test]
+fn a_container_without_standalone_mode_or_members_lists_itself() {
+    let dir = temp_dir();
+    let output = entrypoint(dir.path())
+        .args(["gamekeeper", "check", "/conf/zoo.cfg"])
+        .env("ZOO_STANDALONE_ENABLED", "false")
+        .output()
+        .expect("runs");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn the_takeover_variable_also_applies_to_a_mounted_configuration() {
     let site = Site::new("admin.enableServer=false");
     let dir = site.dir();

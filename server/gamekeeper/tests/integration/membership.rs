@@ -1,6 +1,7 @@
 //! Changes of addresses and membership that are made by editing `zoo.cfg`: servers that move, and a
 //! Kubernetes StatefulSet that is scaled.
 
+use crate::binary::gamekeeper;
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, leader, lines,
     start_all, wait_until,
@@ -223,6 +224,40 @@ fn a_single_server_has_a_quorum_port_only_on_request() {
             all[0].wait_healthy();
             assert_eq!(has_port(), !is_standalone);
         }
+    }
+}
+
+#[test]
+fn a_server_that_may_not_be_standalone_does_not_start_without_members() {
+    const SETTING: &str = "standaloneEnabled=false";
+    const ERROR: &str = "remove the setting. To form an ensemble, add the server.N lines";
+    let [host] = hosts::<1>();
+    host.configure("", "");
+    host.start();
+    host.create("/data");
+    host.kill();
+
+    let flagged = gamekeeper(&["check"])
+        .arg(host.path("conf/zoo.cfg"))
+        .env("SERVER_JVMFLAGS", format!("-Dzookeeper.{SETTING}"))
+        .output()
+        .expect("runs");
+    assert!(String::from_utf8_lossy(&flagged.stderr).contains(ERROR));
+    for dynamic in ["", "dynamicConfigFile=/dev/null"] {
+        host.configure("", &format!("{SETTING}\n{dynamic}"));
+        host.start();
+        assert_eq!(host.wait_exit(), Some(2));
+        host.wait_log(ERROR);
+    }
+
+    let backup = host.path("backup").display().to_string();
+    assert_eq!(host.run("export", &["--to", &backup]).0, Some(0));
+    host.wipe();
+    assert_eq!(host.run("import", &["--from", &backup]).0, Some(0));
+    for (lines, settings) in [("", ""), (host.line().as_str(), SETTING)] {
+        host.configure(lines, settings);
+        host.restart();
+        assert_eq!(host.nodes(), ["data"]);
     }
 }
 
