@@ -196,13 +196,17 @@ pub async fn import(
         last,
         time_ms,
     } = if from.is_file() {
+        takeover::warn_if_taken_over(from.parent().as_slice());
         read_single(from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
     } else {
+        let snapshots = apache_dir(from);
+        let logs = apache_dir(from_logs);
+        takeover::warn_if_taken_over(&[&snapshots, &logs]);
         read_apache(
-            &apache_dir(from),
-            &apache_dir(from_logs),
+            &snapshots,
+            &logs,
             options,
             purpose == Purpose::Takeover && has_other_voter(cfg),
         )?

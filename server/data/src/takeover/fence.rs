@@ -57,12 +57,24 @@ pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Stage>> {
     let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
     let text = texts.find_map(Result::transpose).transpose()?;
     Ok(text.map(|text| {
-        if text.lines().next() == Some(Stage::Fenced.name()) && !finished_file(cfg).exists() {
+        if is_stage_fenced(&text) && !finished_file(cfg).exists() {
             Stage::Fenced
         } else {
             Stage::Imported
         }
     }))
+}
+
+/// True if `dir`, a `version-2` or a copy of one, has the fence of a finished takeover. As in
+/// [`read`], only a fence that says so counts as unfinished.
+pub fn is_finished(dir: &Path) -> bool {
+    let fence = dir.join(FENCE_FILE);
+    let is_unfinished = fs::read_to_string(&fence).is_ok_and(|text| is_stage_fenced(&text));
+    dir.join(FINISHED_FILE).exists() || fence.exists() && !is_unfinished
+}
+
+fn is_stage_fenced(text: &str) -> bool {
+    text.lines().next() == Some(Stage::Fenced.name())
 }
 
 /// Writes the fence into `dataDir`, and then into a separate `dataLogDir`. A missing `version-2` is

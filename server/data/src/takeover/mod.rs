@@ -48,6 +48,10 @@ const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 /// would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
+/// The end of the log line of a finished takeover.
+const OLD_SCRIPTS: &str = "The directory version-2 gets no further writes, so replace any script that backs it up or \
+    deletes it. `gamekeeper export` makes backups";
+
 /// True if [`take_over`] must run before the server starts. Changes nothing.
 ///
 /// # Errors
@@ -203,7 +207,7 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
         fence::write(cfg, Stage::Fenced)?;
         demote_if_behind(cfg)?;
         finish(cfg, &fingerprint)?;
-        info!("fenced Apache ZooKeeper's data, and kept the manual import");
+        info!("fenced Apache ZooKeeper's data, and kept the manual import. {OLD_SCRIPTS}");
         return Ok(());
     }
     drop(reset(cfg)?);
@@ -258,6 +262,19 @@ fn demote_if_behind(cfg: &ZooCfg) -> anyhow::Result<()> {
     origin.position.current = Epoch::ZERO;
     let own = own_dir(&cfg.data_dir);
     origin::write(&own, &origin).map_err(|error| at(&own, error))
+}
+
+/// Warns if one of the directories from which an import reads ZooKeeper's files has the fence of a
+/// finished takeover.
+pub(crate) fn warn_if_taken_over(dirs: &[&Path]) {
+    if let Some(dir) = dirs.iter().find(|dir| fence::is_finished(dir)) {
+        warn!(
+            dir = %dir.display(),
+            "the source has the fence of a finished takeover, so it lacks every write that Gamekeeper has acknowledged \
+             since, however recent this copy is. If Gamekeeper has served clients, import an export or a copy of the \
+             directory `gamekeeper` instead, and replace any script that backs up {APACHE_DIR}"
+        );
+    }
 }
 
 /// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
@@ -334,7 +351,9 @@ fn fence_without_import(cfg: &ZooCfg) -> anyhow::Result<()> {
     // This server can now take part in the bootstrap; see `origin::reported`.
     let own = own_dir(&cfg.data_dir);
     create_dir_durably(&own).map_err(|error| at(&own, error))?;
-    finish(cfg, &apache::fingerprint(cfg)?)
+    finish(cfg, &apache::fingerprint(cfg)?)?;
+    info!("fenced Apache ZooKeeper's data. {OLD_SCRIPTS}");
+    Ok(())
 }
 
 async fn import(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
@@ -355,7 +374,7 @@ async fn import(cfg: &ZooCfg, store: StoreConfig) -> anyhow::Result<()> {
         return Err(at(&apache::log_dir(cfg), why));
     }
     finish(cfg, &fingerprint)?;
-    info!(%result, "took over Apache ZooKeeper's data");
+    info!(%result, "took over Apache ZooKeeper's data. {OLD_SCRIPTS}");
     Ok(())
 }
 

@@ -461,6 +461,38 @@ async fn an_import_warns_if_it_predates_the_takeover() {
 }
 
 #[tokio::test]
+async fn an_import_warns_if_its_source_was_taken_over() {
+    let source = source().await;
+    let site = Site::new(TAKEOVER);
+    install(&source, "new", &site);
+    let apache = data(&site, "version-2");
+    let snapshot = names(&apache).pop().expect("there is a snapshot");
+    let snapshot = apache.join(snapshot);
+    let mut server = site.spawn();
+    server.logs("replace any script that backs it up or deletes it");
+    server.wait();
+    drop(server);
+    let warns = |from: &Path, logs: &Path| {
+        let [from, logs] = [from, logs].map(|path| path.display().to_string());
+        let new = Site::new("");
+        let (code, text) = run(&["import", &new.cfg(), "--from", &from, "--from-logs", &logs]);
+        assert_eq!(code, Some(0), "{text}");
+        text.contains("the fence of a finished takeover")
+    };
+    let own = data(&site, "gamekeeper");
+    assert!(!warns(&own, &own));
+    fs::remove_dir_all(own).expect("deletes");
+    for from in [&data(&site, ""), &apache, &snapshot] {
+        assert!(warns(from, from), "{}", from.display());
+    }
+    // A `dataLogDir`, or a copy of only `log.*`, has the fence without the marker file.
+    fs::remove_file(apache.join("gamekeeper-takeover-finished")).expect("deletes");
+    assert!(warns(&Path::new(&source.dir()).join("new"), &apache));
+    fs::write(data(&site, FENCE), "fenced\n").expect("writes");
+    assert!(!warns(&apache, &apache));
+}
+
+#[tokio::test]
 async fn only_changed_log_content_repeats_the_import() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
