@@ -176,7 +176,8 @@ check_members() {
   for name in "${!ZOO_SERVER@}" "${!ZOOKEEPER_@}" "${!ZK_@}" "${!SERVER@}" "${!ADDITIONAL_@}"; do
     [ "$(count_members "$name")" -gt 1 ] || continue
     [ ! -e "$data/myid" ] || warn "$data/myid overrides ZOO_MY_ID, and servers that ran alone have different data:" \
-      "save each with \`gamekeeper export\`, and start the ensemble with empty volumes"
+      "each has the last copy of its own, so save each with \`gamekeeper export\`. One server keeps its volumes and" \
+      "the id in its myid, and the others join it with empty volumes"
     fail "$name lists several members, as for another image, so each would run alone and grant the same locks:" \
       "set each server's ZOO_MY_ID and ZOO_SERVERS='server.1=HOST1:2888:3888;2181 server.2=HOST2:2888:3888;2181 …'," \
       "or list the members in your zoo.cfg"
@@ -217,13 +218,16 @@ check_data() {
   done
   if ! has_data "$used"; then
     dir=$(find $host_data -mindepth 2 -maxdepth 4 -type d -name gamekeeper ! -empty -printf %h -quit 2> /dev/null || :)
-    [[ -z $dir || $dir -ef $used_log ]] || fail "$dir contains data, but dataDir is $used: set ZOO_DATA_DIR, or move that data away"
+    [[ -z $dir || $dir -ef $used_log ]] ||
+      fail "$dir contains data, which may be the last copy, but dataDir is $used: set ZOO_DATA_DIR=$dir to use that data," \
+        "or unmount it to start empty"
   elif [ "$used_log" = /datalog ] && ! has_data /datalog; then
     warn "/datalog is empty, but must outlive the container: mount it, or set ZOO_DATA_LOG_DIR=$used"
   fi
   for dir in /data /datalog $host_data; do
     ! has_data "$dir" || [[ $dir -ef $used || $dir -ef $used_log || $dir/gamekeeper -ef $used ]] ||
-      fail "$dir contains data, but is neither dataDir nor dataLogDir in $cfg: unmount it, or correct that setting"
+      fail "$dir contains data, but is neither dataDir nor dataLogDir in $cfg, and may be the last copy:" \
+        "correct that setting to use the data, or unmount it"
   done
   if [ "$data" != "${ZOO_DATA_DIR:-/data}" ]; then
     [[ $used/ == "$host_data"/* ]] || fail "$host_data is mounted, but $cfg has dataDir=$used: mount the volume there instead"

@@ -4,6 +4,10 @@ use super::members::{Roles, id_list};
 use super::{FeatureLevel, ServerId, Zxid};
 use thiserror::Error;
 
+const DUPLICATE_REMEDY: &str = "Its directory may be the last copy of its data. If the ensemble needs that data, keep \
+    its id, and put its address into that server.N line in every zoo.cfg. Otherwise save the data with `gamekeeper \
+    export`, and give the process its own myid and an empty data directory";
+
 /// A persistent problem. The log, `/readyz`, the metrics and `gamekeeper status` all report it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Problem {
@@ -110,8 +114,9 @@ pub enum Problem {
     )]
     QuorumLost(Vec<ServerId>),
     #[error(
-        "servers {} hold the data of another ensemble, so no data is exchanged with them. Correct zoo.cfg, or \
-         move the data directory away on the servers whose data is not wanted",
+        "servers {} hold the data of another ensemble, so no data is exchanged with them. Each side may have \
+         the last copy of its data. Correct zoo.cfg to keep both. To form one ensemble, save both with `gamekeeper \
+         export`, and then move the data directory away only on the servers whose data is not wanted",
         id_list(.0)
     )]
     OtherEnsemble(Vec<ServerId>),
@@ -123,28 +128,31 @@ pub enum Problem {
     OtherDeployment(Vec<ServerId>),
     #[error(
         "this server is the only voter of its ensemble, but zoo.cfg lists {0}. It does not serve until a majority \
-         of those voters have joined it with the same list. They must start empty"
+         of those voters have joined it with the same list. Keep this server's directory, which may be the last \
+         copy of the data. The others must start empty, so first save any data of theirs with `gamekeeper export`"
     )]
     SoleVoterWaits(Roles),
     #[error(
         "this server is the only voter of its ensemble, but another ensemble lists it as a member, so it has stopped \
-         serving. To keep this server's data, stop the other ensemble's servers and, if this message remains, run \
-         `gamekeeper recover` here. To rejoin the other ensemble instead, move this data directory away"
+         serving. Its directory may be the last copy of its data. To keep that data, stop the other ensemble's servers \
+         and, if this message remains, run `gamekeeper recover` here. To rejoin the other ensemble instead, save the \
+         data with `gamekeeper export`, and move this data directory away"
     )]
     Claimed,
     #[error(
         "rejected server {0}: it leads with a history that lacks transactions committed here, so disks were \
-         rolled back or copied. This server keeps its data. Export it, then move the unwanted directories away"
+         rolled back or copied. This server keeps its data, which may be the last copy of those transactions. Save \
+         both histories with `gamekeeper export`, and then move the unwanted directories away"
     )]
     Contradicted(ServerId),
     #[error(
         "rejected a second process with server id {0}: another process responds at the configured address. Stop the \
-         copy, or give it its own myid and an empty data directory"
+         second process. {DUPLICATE_REMEDY}"
     )]
     DuplicatePeer(ServerId),
     #[error(
         "servers {} reject this process because another one with the same server id responds at the configured \
-         address. Stop this copy, or give it its own myid and an empty data directory",
+         address. Stop this process. {DUPLICATE_REMEDY}",
         id_list(.0)
     )]
     Duplicate(Vec<ServerId>),

@@ -42,8 +42,10 @@ pub async fn export(
     let dir = to.join(APACHE_DIR);
     create_dir_durably(to).map_err(|error| at(to, error))?;
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
-        let hint = "move it away, or choose another directory with --to";
-        bail!("{} is not empty: {hint}", dir.display());
+        bail!(
+            "{} is not empty: choose another directory with --to",
+            dir.display()
+        );
     }
     check_exclusive(to)?;
     // Query the server first, so that the copy is at least as recent as its response.

@@ -182,13 +182,16 @@ pub async fn import(
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
-        let occupied = StoreDirs::of(cfg).dirs_with_data().into_iter().map(|dir| {
-            format!(
-                "{} already contains data: move it away to replace it",
-                dir.display()
-            )
-        });
-        bail!(Vec::from_iter(occupied).join("; "));
+        let occupied: Vec<_> = StoreDirs::of(cfg)
+            .dirs_with_data()
+            .into_iter()
+            .map(|dir| format!("{} already contains data", dir.display()))
+            .collect();
+        bail!(
+            "{}. That may be the last copy: to keep it in use, import into other directories. To replace it, move it \
+             aside, and keep it until you have checked the import",
+            occupied.join("; ")
+        );
     }
     let Imported {
         mut database,

@@ -494,10 +494,10 @@ fn check_data_dir(cfg: &ZooCfg) -> anyhow::Result<()> {
         && !data::has_data(cfg)
     {
         bail!(
-            "{} contains Apache ZooKeeper data. If the ensemble has already been migrated and the other servers \
-             have a leader, that data is outdated: move this directory away and start the server, so that it \
-             rejoins. If the ensemble has not been migrated yet, set gamekeeper.takeover=true on all servers \
-             (ZOO_TAKEOVER=true in a container)",
+            "{} contains Apache ZooKeeper data, and may be its last copy. To migrate that data, set \
+             gamekeeper.takeover=true on all servers (ZOO_TAKEOVER=true in a container). Only if the ensemble has \
+             already been migrated and the other servers have a leader, that data is outdated: move this directory \
+             away and start the server, so that it rejoins",
             apache.display()
         );
     }

@@ -82,7 +82,8 @@ pub async fn recover(
     ));
     print_line(
         "Start this server. If zoo.cfg lists other voters, it serves once a majority of that list has joined: \
-         start them with the same server.N lines and nothing but myid in their data directories.",
+         start them with the same server.N lines and nothing but myid in their data directories. First save any \
+         data of theirs with `gamekeeper export`, because it may be the last copy of the lost writes.",
     );
     Ok(())
 }
@@ -288,7 +289,8 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
     }
     print_line(&format!(
         "Every write after zxid {last} is lost, even if it was acknowledged. {} sessions end, and their {} ephemeral \
-         nodes are deleted. Unreachable servers must stay stopped until their data is removed.",
+         nodes are deleted. Unreachable servers may have the last copy of those writes, and must stay stopped until \
+         you have exported their data and moved it away.",
         data.database.sessions().len(),
         tree.ephemeral_count()
     ));
@@ -299,7 +301,8 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     let statuses = || survey.values().flatten();
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
         bail!(
-            "server {} has already been recovered: move this server's data away and start it, so that it joins",
+            "server {} has already been recovered. This server may have the last copy of writes that it lacks: save \
+             them with `gamekeeper export`. Then move this server's data away and start it, so that it joins",
             status.replica.server
         );
     }
@@ -308,8 +311,9 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         bail!(
             "server {} holds imported data, which a recovery would discard. If that data is older than this \
              server's, stop that server and run the command again. If it is newer, for example because Apache \
-             ZooKeeper has run since this server last served clients, move this server's directory `gamekeeper` \
-             aside and run `gamekeeper import --from` with a copy of the same files. Nothing was changed",
+             ZooKeeper has run since this server last served clients, save this server's data with `gamekeeper \
+             export`, because it may be the last copy. Then move its directory `gamekeeper` aside, and run \
+             `gamekeeper import --from` with a copy of the other server's source. Nothing was changed",
             status.replica.server
         );
     }
@@ -377,9 +381,10 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     };
     match statuses().find(claims) {
         Some(status) => bail!(
-            "server {} leads an ensemble that lists this server. If that ensemble has the data that you want, \
-             move this server's data away and start it, so that it joins. If it belongs to another deployment, \
-             correct its address in zoo.cfg. Nothing was changed",
+            "server {} leads an ensemble that lists this server, whose directory may be the last copy of its own data. \
+             To keep that data, stop that ensemble or, if it belongs to another deployment, correct its address in \
+             zoo.cfg, and run the command again. To join that ensemble instead, save the data with `gamekeeper \
+             export`, move it away, and start this server. Nothing was changed",
             status.replica.server
         ),
         None => Ok(()),

@@ -8,9 +8,10 @@ use crate::replication::log::{EpochRecord, Recovered};
 use std::sync::Arc;
 use thiserror::Error;
 
-pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. Move \
-    the directory `gamekeeper` out of dataDir and dataLogDir, then start this server to join the new ensemble. \
-    If the recovery was a mistake, stop that server and run `gamekeeper recover` here, which keeps this data";
+pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. This \
+    directory may be the last copy of writes that the new ensemble lacks. If the recovery was a mistake, stop that \
+    server and run `gamekeeper recover` here, which keeps this data. To join the new ensemble instead, save the data \
+    with `gamekeeper export`, move the directory `gamekeeper` out of dataDir and dataLogDir, and start this server";
 
 /// Why a server cannot start on a data directory.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -181,6 +182,33 @@ impl Boot {
             }
             Some(last) if !last.retired.is_empty() => Err(BootError::RecoveredWithoutLine),
             Some(_) | None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::problem::Problem;
+
+    #[test]
+    fn advice_to_give_up_a_directory_follows_a_warning_of_the_last_copy() {
+        let id = ServerId(1);
+        for text in [
+            Problem::OtherEnsemble(vec![id]).to_string(),
+            Problem::SoleVoterWaits([(id, false)].into_iter().collect()).to_string(),
+            Problem::Claimed.to_string(),
+            Problem::Contradicted(id).to_string(),
+            Problem::DuplicatePeer(id).to_string(),
+            Problem::Duplicate(vec![id]).to_string(),
+            BootError::OtherServer(id).to_string(),
+            BootError::Retired.to_string(),
+        ] {
+            let (before, _) = text.split_once("last copy").expect(&text);
+            assert!(
+                !before.contains("move") && !before.contains("empty"),
+                "{text}"
+            );
         }
     }
 }

@@ -33,7 +33,7 @@ the other servers' zones. It goes first, so that an interrupted restore never le
 {{- end }}
 {{- range $claims }}
 {{- if and (hasPrefix $prefix .) (ge (int (trimPrefix $prefix .)) (int $.Values.replicas)) }}
-{{- fail (printf "the claim %s belongs to no replica, and has data from before the restore: delete it first" .) }}
+{{- fail (printf "the claim %s belongs to no replica, and has data from before the restore, which may be the last copy: raise `replicas` so that the restore keeps that data aside, or save the data and delete the claim" .) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -22,8 +22,8 @@ const ID_FILE: &str = "log-id";
 /// The file in the data directory that holds the fields of [`Expected`], one per line.
 const EXPECTED_FILE: &str = "expected-log";
 
-const EXPORT_REMEDY: &str =
-    "Otherwise, save what is left with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
+const EXPORT_REMEDY: &str = "Otherwise this may be the last copy of the data: keep the files, and save what is left \
+    with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
 
 /// The stage of a data directory's life, which determines what missing epoch files mean.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, EnumString, IntoStaticStr)]

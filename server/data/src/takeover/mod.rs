@@ -48,6 +48,10 @@ const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 /// would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
+/// Precedes advice that discards an import.
+const SAVE_IMPORT: &str = "If the source of the import is gone, the directory `gamekeeper` is the last copy of that data, \
+    so back it up first";
+
 /// The end of the log line of a finished takeover.
 const OLD_SCRIPTS: &str = "The directory version-2 gets no further writes, so replace any script that backs it up or \
     deletes it. `gamekeeper export` makes backups";
@@ -68,9 +72,10 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
             return Ok(false);
         }
         bail!(
-            "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. To take \
-             over ZooKeeper's data, move the directory `gamekeeper` out of dataDir and dataLogDir on every server. \
-             To keep Gamekeeper's data, remove gamekeeper.takeover",
+            "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. Each may \
+             have the last copy of some writes. To keep Gamekeeper's data, remove gamekeeper.takeover. To take over \
+             ZooKeeper's data instead, save Gamekeeper's with `gamekeeper export`, and move the directory \
+             `gamekeeper` out of dataDir and dataLogDir on every server",
             apache.display()
         );
     }
@@ -110,9 +115,11 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
     {
         return Err(at(
             &own,
-            "this manual import may lack writes that Apache ZooKeeper has logged here: move the directory \
-             `gamekeeper` out of dataDir and dataLogDir. Then import this server's own files. To use the older data anyway, \
-             follow \"Accepting a loss\" in docs/operating/stalled-migration.md on every server",
+            format!(
+                "this manual import may lack writes that Apache ZooKeeper has logged here. {SAVE_IMPORT}. Move that \
+                 directory out of dataDir and dataLogDir, and import this server's own files. To use the older data \
+                 anyway, follow \"Accepting a loss\" in docs/operating/stalled-migration.md on every server"
+            ),
         ));
     }
     Ok(is_due)
@@ -327,9 +334,11 @@ fn manual_import(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
     if !copies.contains(&vec![format!("{fingerprint}\n")]) {
         return Err(at(
             &own,
-            "Apache ZooKeeper's files have changed since this manual import: run `gamekeeper undo-takeover \
-             ZOO.CFG` on this server. If the directory `gamekeeper` remains, move it out of dataDir and dataLogDir. \
-             The next start imports the current files",
+            format!(
+                "Apache ZooKeeper's files have changed since this manual import. {SAVE_IMPORT}. Run `gamekeeper \
+                 undo-takeover ZOO.CFG` on this server. If that directory remains, move it out of dataDir and \
+                 dataLogDir. The next start imports the current files"
+            ),
         ));
     }
     Ok(Some(fingerprint))
@@ -432,7 +441,7 @@ pub fn undo_after_majority(cfg: &ZooCfg, accepts_loss: bool) -> anyhow::Result<S
         let mut names = (1_u32..).map(|n| root.join(format!("gamekeeper.undone.{n}")));
         let aside = names.find(|path| !path.exists()).expect("a name is free");
         let moved = fs::rename(&own, &aside).and_then(|()| File::open(root)?.sync_all());
-        let hint = "move its content away, and repeat the command";
+        let hint = "move its content to a directory that you keep, and repeat the command";
         moved.map_err(|error| at(&own, format!("cannot rename it: {error}: {hint}")))?;
         report += &format!("; moved {} to {}", own.display(), aside.display());
     }

@@ -5,7 +5,7 @@
 //! it.
 
 use super::fence::{self, Stage};
-use super::{apache, has_joined};
+use super::{SAVE_IMPORT, apache, has_joined};
 use crate::at;
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::{Epoch, Zxid};
@@ -76,8 +76,10 @@ pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
         _ if has_joined(cfg) => Ok(None),
         Ok(None) => Err(at(
             &dir.join(ORIGIN_FILE),
-            "both copies are corrupt or unreadable: move the directory `gamekeeper` out of dataDir and \
-             dataLogDir, and repeat the import",
+            format!(
+                "both copies are corrupt or unreadable. {SAVE_IMPORT}. Move that directory out of dataDir and \
+                 dataLogDir, and repeat the import"
+            ),
         )),
         Err(error) => Err(error.into()),
     }

@@ -107,6 +107,9 @@ fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
         assert_eq!(old.wait_exit(), Some(1));
         old.wait_log(RETIRED);
         assert!(old.stores("/lost"));
+        // The error advises an export before the directory is moved away.
+        let (code, text) = old.run("export", &[]);
+        assert_eq!(code, Some(0), "{text}");
 
         old.wipe();
         start_all(&all);

@@ -264,7 +264,11 @@ async fn a_second_takeover_does_not_serve_the_data_of_the_first() {
     fs::remove_dir_all(data(&site, "version-2")).expect("deletes");
     assert!(has_node(&site.spawn(), "/old").await);
     install(&source, "new", &site);
-    must_fail(&[&site.cfg()], "may have run since");
+    must_fail(
+        &[&site.cfg()],
+        "may have run since. Each may have the last copy",
+    );
+    must_fail(&["import", &site.cfg()], "That may be the last copy");
     fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
     assert!(has_node(&site.spawn(), "/new").await);
 }
@@ -340,6 +344,7 @@ async fn a_manual_import_is_kept_unless_zookeeper_wrote_afterwards() {
     assert!(data(&kept, FENCE).exists());
     install(&source, "new", &outdated);
     must_fail(&[&outdated.cfg()], "changed since this manual import");
+    must_fail(&[&outdated.cfg()], "is the last copy of that data");
     fs::remove_dir_all(data(&outdated, "gamekeeper")).expect("deletes");
     assert!(has_node(&outdated.spawn(), "/new").await);
 }
