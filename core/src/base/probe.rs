@@ -100,6 +100,8 @@ pub enum Probe {
     LeaderLost,
     #[strum(to_string = "snapshot from the leader")]
     SnapshotReceived,
+    #[strum(to_string = "the leader's snapshot replaced an uncommitted configuration")]
+    SnapshotReplacedConfiguration,
     #[strum(to_string = "the leader's snapshot was corrupted in transit")]
     SnapshotCorruptedInTransit,
     #[strum(to_string = "the leader's snapshot could not be written")]
