@@ -7,7 +7,7 @@ use super::conditions::Delays;
 use super::event_kind::{Change, EventKind};
 use super::feature::Feature;
 use super::operator::{Action, PlannedAction};
-use super::types::{STORM_MS, Scenario};
+use super::types::{Kind, STORM_MS, Scenario};
 use gamekeeper_runner::plan::{
     Direction, DiskOperation, Fault, KillMode, Party, PlannedFault, Target, Trigger,
 };
@@ -26,6 +26,10 @@ const DELAYED_PERMILLE: u64 = 400;
 const DELAY_US: (u64, u64) = (10, 5_000);
 /// Share of the operator's reconfigurations that are interrupted.
 const INTERRUPTED_PERMILLE: u64 = 500;
+/// Share of a storm's interruptions that last long, and how long. The other servers then commit more
+/// than their leader keeps in memory, so the isolated one returns by a snapshot.
+const LONG_INTERRUPTION_PERMILLE: u64 = 600;
+const LONG_INTERRUPTION_MS: (u64, u64) = (8_000, 24_000);
 /// Share of the other reconfigurations in which the leader's disk is slow.
 const SLOWED_PERMILLE: u64 = 600;
 /// The time in which a configuration entry usually reaches the disk.
@@ -73,6 +77,7 @@ pub(super) fn interrupt_reconfigurations(
     actions: &[PlannedAction],
 ) -> Vec<PlannedFault> {
     let rng = &mut fork(scenario.seed, "interrupted reconfigurations");
+    let lengths = &mut fork(scenario.seed, "long interruptions");
     let mut moments = Vec::from_iter(
         actions
             .iter()
@@ -108,7 +113,10 @@ pub(super) fn interrupt_reconfigurations(
         } else {
             Change::ConfigurationCreated
         });
-        let for_ms = rng.log_range(500, 8_000);
+        let mut for_ms = rng.log_range(500, 8_000);
+        if scenario.settings.kind == Kind::Storm && lengths.chance(LONG_INTERRUPTION_PERMILLE) {
+            for_ms = lengths.range(LONG_INTERRUPTION_MS.0, LONG_INTERRUPTION_MS.1);
+        }
         let direction = Direction::Both;
         let isolate = Fault::Isolate { target, direction };
         plan.push(PlannedFault::new(at_ms, for_ms, isolate).with_trigger(trigger.clone()));
