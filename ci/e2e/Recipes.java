@@ -20,17 +20,27 @@ import org.apache.curator.framework.recipes.nodes.PersistentTtlNode;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.CreateMode;
 
-/** Curator's recipes, used by several clients concurrently. Arguments: servers, rounds. */
+/**
+ * Curator's recipes, used by several clients concurrently. Arguments: servers, the minimum number of rounds. The
+ * clients continue until standard input is closed. After each round in which all its recipes succeeded, a client prints
+ * "round CLIENT SESSION". With -DfixedServers=true, the clients ignore the addresses in /zookeeper/config.
+ */
 public class Recipes {
     static final int CLIENTS = 4;
+    static volatile boolean isInputClosed;
 
     public static void main(String[] arguments) throws Exception {
         int rounds = Integer.parseInt(arguments[1]);
         List<CuratorFramework> clients = new ArrayList<>();
         for (int i = 0; i < CLIENTS; i++) {
             CuratorFramework client =
-                    CuratorFrameworkFactory.newClient(
-                            arguments[0], 15000, 10000, new ExponentialBackoffRetry(50, 12, 2000));
+                    CuratorFrameworkFactory.builder()
+                            .connectString(arguments[0])
+                            .sessionTimeoutMs(15000)
+                            .connectionTimeoutMs(10000)
+                            .retryPolicy(new ExponentialBackoffRetry(50, 12, 2000))
+                            .ensembleTracker(!Boolean.getBoolean("fixedServers"))
+                            .build();
             client.start();
             clients.add(client);
         }
@@ -40,6 +50,7 @@ public class Recipes {
         AtomicInteger writing = new AtomicInteger();
         AtomicInteger permits = new AtomicInteger();
         AtomicInteger leading = new AtomicInteger();
+        String[] lastWritten = new String[CLIENTS];
         ExecutorService threads = Executors.newFixedThreadPool(CLIENTS);
         List<Future<Integer>> all = new ArrayList<>();
         for (CuratorFramework client : clients) {
@@ -59,7 +70,7 @@ public class Recipes {
                                         client, CreateMode.EPHEMERAL, false, "/here/" + me, new byte[0]);
                         here.start();
                         int added = 0;
-                        for (int round = 0; round < rounds; round++) {
+                        for (int round = 0; round < rounds || !isInputClosed; round++) {
                             mutex.acquire();
                             check(inside.incrementAndGet() == 1, "two clients hold the mutex");
                             inside.decrementAndGet();
@@ -72,14 +83,17 @@ public class Recipes {
                             check(permits.incrementAndGet() <= 2, "three clients hold the semaphore");
                             permits.decrementAndGet();
                             semaphore.returnLease(lease);
-                            if (total.increment().succeeded()) {
-                                added++;
-                            }
-                            byte[] data = String.valueOf(round).getBytes();
+                            boolean isIncremented = total.increment().succeeded();
+                            lastWritten[me] = String.valueOf(round);
                             client.create()
                                     .orSetData()
                                     .creatingParentContainersIfNeeded()
-                                    .forPath("/cached/" + me, data);
+                                    .forPath("/cached/" + me, lastWritten[me].getBytes());
+                            if (isIncremented) {
+                                added++;
+                                long session = client.getZookeeperClient().getZooKeeper().getSessionId();
+                                System.out.println("round " + me + " " + Long.toHexString(session));
+                            }
                         }
                         LeaderLatch latch = new LeaderLatch(client, "/latch");
                         latch.start();
@@ -92,6 +106,8 @@ public class Recipes {
                     };
             all.add(threads.submit(() -> endAllOnFailure(work)));
         }
+        System.in.readAllBytes();
+        isInputClosed = true;
         int added = 0;
         for (Future<Integer> one : all) {
             added += one.get();
@@ -105,10 +121,9 @@ public class Recipes {
         long counted = total.get().postValue();
         // If the response to an increment is lost, Curator may retry it.
         check(counted >= added, counted + " of " + added);
-        String last = String.valueOf(rounds - 1);
         for (int me = 0; me < CLIENTS; me++) {
             String path = "/cached/" + me;
-            for (int tries = 0; !last.equals(seen(cache, path)); tries++) {
+            for (int tries = 0; !lastWritten[me].equals(seen(cache, path)); tries++) {
                 check(tries < 300, path + " is cached as " + seen(cache, path));
                 TimeUnit.MILLISECONDS.sleep(100);
             }

@@ -18,7 +18,9 @@ ROUNDS = 150
 def test_recipes_work_while_servers_are_killed(ensemble):
     ensemble.bootstrap(3, settings=["tickTime=500", "maxSessionTimeout=20000"])
     java = [JAVA, "-Xmx256m", "-cp", classpath(*CURATOR_JARS), SOURCE, ensemble.connect_string(), str(ROUNDS)]
-    recipes = subprocess.Popen(java, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    recipes = subprocess.Popen(
+        java, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
     kills = 0
     try:
         time.sleep(2)
@@ -33,4 +35,4 @@ def test_recipes_work_while_servers_are_killed(ensemble):
     output = recipes.stdout.read()
     print(kills, "kills")
     assert kills > 1
-    assert recipes.returncode == 0 and output.startswith("counted"), output
+    assert recipes.returncode == 0 and output.splitlines()[-1].startswith("counted"), output
