@@ -63,6 +63,9 @@ record() {
     printf '%-6s  %-18s %s\n' $result "$1" "$3" | tee -a "$reports/steps"
 }
 
+# NAME REASON: reports that a step cannot run on this machine, which does not fail the part.
+skip() { printf 'skipped %-18s %s\n' "$1" "$2" | tee -a "$reports/steps"; }
+
 # NAME COMMAND…: runs the command, saves its output as NAME.txt, and records the result. The part
 # continues after a failure.
 step() {
@@ -113,7 +116,7 @@ list_parts() {
     done
 }
 
-# DIRECTORY: prints the failures and findings of all reports, and then the reports.
+# DIRECTORY: prints the failures, findings and skipped steps of all reports, and then the reports.
 summarise() {
     local all name
     [ -d "$1" ] || reject "--summary needs a directory, not \`$1\`"
@@ -121,7 +124,7 @@ summarise() {
     for name in "${!descriptions[@]}"; do
         grep -qE "^parts:.* $name( |$)" <<<"$all" || all+=$'\n'"FAILED  $name has no report"
     done
-    grep -E '^(FAILED|noted)  ' <<<"$all" | sort || echo "every part passed"
+    grep -E '^(FAILED  |noted  |skipped )' <<<"$all" | sort || echo "every part passed"
     printf '\n%s\n' "$all"
     ! grep -q '^FAILED  ' <<<"$all"
 }

@@ -35,7 +35,7 @@ jobs:
           # Server
           - parts: fuzz
           - parts: waits load hostile
-          - parts: crashes faults disks memory
+          - parts: crashes faults backoff disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover compare availability
           - parts: deployments kerberos

@@ -47,6 +47,17 @@ run_faults() {
     publish faults ' ok +[a-z]'
 }
 
+part backoff "Check that the cap on TCP's back-off shortens a partition, and does not harm a link with jitter"
+run_backoff() {
+    if [ ! -e /proc/sys/net/ipv4/tcp_rto_max_ms ]; then
+        skip backoff "this kernel lacks TCP_RTO_MAX_MS, which needs Linux 6.15"
+        return
+    fi
+    install_apache iproute2
+    step backoff e2e backoff
+    publish backoff ', round [0-9]+: '
+}
+
 part disks "Fill the servers' file systems, and recover by deleting znodes"
 run_disks() {
     install_packages iproute2
