@@ -52,9 +52,16 @@ impl Entry {
     /// Decodes a configuration entry. Returns `None` for every other kind.
     ///
     /// # Errors
-    /// If it is a configuration entry and does not parse.
+    /// If it is a configuration entry and does not parse, or has the zxid of another entry.
     pub fn configuration(&self) -> Result<Option<Arc<Configuration>>, TxnError> {
-        txn::decode_configuration(&self.payload)
+        match txn::decode_configuration(&self.payload)? {
+            // Replication truncates and delivers a configuration by that zxid, so it would use other
+            // voters than those in its log.
+            Some(found) if found.zxid != self.zxid => {
+                Err(TxnError::MisplacedConfiguration(found.zxid))
+            }
+            found => Ok(found),
+        }
     }
 
     /// The feature level of a configuration entry, even if a later release wrote it. Returns `None`
@@ -253,4 +260,27 @@ pub enum SnapshotReader {
     /// This server's disk.
     Disk,
     Learner(LinkId),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::EnsembleId;
+    use crate::members::MemberEntry;
+
+    #[test]
+    fn a_configuration_with_the_zxid_of_another_entry_is_rejected() {
+        let voter = MemberEntry {
+            incarnation: Some(Incarnation::new(1)),
+            ..MemberEntry::default()
+        };
+        let members = [(ServerId(1), voter)].into();
+        let configuration = Configuration::first(Zxid(5), EnsembleId::new(1), members);
+        let mut entry = Entry::of_configuration(configuration, 0);
+        assert!(entry.configuration().is_ok());
+        for zxid in [Zxid(4), Zxid(6)] {
+            entry.zxid = zxid;
+            assert!(entry.configuration().is_err());
+        }
+    }
 }

@@ -52,6 +52,8 @@ pub enum SnapshotError {
     Tree(#[from] LoadError),
     #[error("the sessions do not match their digest")]
     Sessions,
+    #[error("the snapshot has the configuration of a later zxid, {0}")]
+    LaterConfiguration(Zxid),
     #[error("the snapshot is incomplete")]
     Truncated,
 }
@@ -256,7 +258,14 @@ impl DatabaseLoader {
         if wire_count(tree.node_count()) != header.nodes {
             return Err(LoadError::Incomplete.into());
         }
-        Ok(Database::of_parts(tree.finish()?, sessions, self.lineage))
+        let database = Database::of_parts(tree.finish()?, sessions, self.lineage);
+        // A later entry could get the same zxid, and a draft would then not name its predecessor.
+        if let Some(last) = database.configuration()
+            && last.zxid > database.last_zxid()
+        {
+            return Err(SnapshotError::LaterConfiguration(last.zxid));
+        }
+        Ok(database)
     }
 }
 

@@ -24,6 +24,8 @@ pub enum TxnError {
     /// ZooKeeper's own reconfiguration record, or an unknown type.
     #[error("transaction type {0} is not supported")]
     Unsupported(i32),
+    #[error("the configuration claims to be the entry at zxid {0}")]
+    MisplacedConfiguration(Zxid),
 }
 
 /// The header of a transaction. The transaction's type is in [`Txn`].

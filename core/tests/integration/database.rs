@@ -2,7 +2,8 @@
 //! fields, and takes snapshots in small steps while writes continue.
 
 use bytes::Bytes;
-use gamekeeper_core::base::{Epoch, SessionId, Zxid};
+use gamekeeper_core::base::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
+use gamekeeper_core::members::{Configuration, MemberEntry};
 use gamekeeper_core::proto::{
     Acl, CreateOp, ErrorCode, EventType, Id, MultiResult, OpCode, Password, Response, Stat,
 };
@@ -610,6 +611,23 @@ fn an_inconsistent_transaction_is_an_error() {
     for txn in inconsistent {
         let got = apply(&mut Database::new(), 1, &txn);
         assert!(matches!(got, Err(DatabaseError::Apply(_))), "{txn:?}");
+    }
+}
+
+#[test]
+fn a_snapshot_with_the_configuration_of_a_later_zxid_is_rejected() {
+    for (counter, is_valid) in [(1, true), (2, false)] {
+        let voter = MemberEntry {
+            incarnation: Some(Incarnation::new(1)),
+            ..MemberEntry::default()
+        };
+        let zxid = Zxid::new(Epoch(1), counter);
+        let first = Configuration::first(zxid, EnsembleId::new(1), [(ServerId(1), voter)].into());
+        let mut database = Database::new();
+        apply(&mut database, 0, &Txn::Configuration(first.into())).unwrap();
+        let id = database.snapshot_begin();
+        let body = take(&mut database, id, usize::MAX);
+        assert_eq!(Database::load(&body).is_ok(), is_valid);
     }
 }
 

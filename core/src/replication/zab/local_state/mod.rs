@@ -272,7 +272,7 @@ impl LocalState {
         !self.history.is_durable() || self.epochs.is_writing()
     }
 
-    /// False for a configuration that does not parse, or whose level this release does not support.
+    /// False for a configuration that is malformed, or whose level this release does not support.
     pub(super) fn can_read(&self, entry: &Entry) -> bool {
         let parsed = entry.configuration();
         parsed.is_ok_and(|found| found.is_none_or(|found| found.level <= self.config.level_max))
