@@ -1,4 +1,4 @@
-//! The simulator's own model of configurations and quorums. It shares no code with the server's.
+//! The simulator's own model of configurations and quorums. It shares no quorum rule with the server.
 //!
 //! The voters are the participants in the text of `/zookeeper/config`, because an operator counts
 //! those when deciding how many servers may fail.
@@ -139,6 +139,14 @@ impl LogTree {
     fn epoch_ends(&self, last: Zxid) -> impl Iterator<Item = Zxid> {
         let parent = |end: &Zxid| self.parents.get(&end.epoch()).copied().filter(|p| p < end);
         std::iter::successors(Some(last), parent)
+    }
+
+    pub fn is_established(&self, epoch: Epoch) -> bool {
+        self.parents.contains_key(&epoch)
+    }
+
+    pub fn has_had_leader(&self) -> bool {
+        !self.parents.is_empty()
     }
 
     /// The last configuration entry in the log that ends at `last`.

@@ -37,8 +37,16 @@ impl Check for JointConsensus {
             return;
         };
         let replicas = &model.ensemble(seen).replicas;
+        // The first configuration of an ensemble follows nothing, and precedes the first election.
+        if !replicas.logs.has_had_leader() {
+            return;
+        }
+        // An earlier leader's competing change could still win.
+        if !replicas.logs.is_established(zxid.epoch()) {
+            let what = format!("proposes a configuration at zxid {zxid} before it is established");
+            return findings.forbid(Invariant::JointConsensus, Some(seen.cite(what)));
+        }
         let previous = Zxid(zxid.0 - 1);
-        // The first configuration of an ensemble follows nothing.
         let Some((last_at, last)) = replicas.logs.configuration_at(previous) else {
             return;
         };
@@ -113,6 +121,14 @@ mod tests {
         };
         second(&[1]).assert_holds(Invariant::JointConsensus);
         second(&[1, 2, 3]).assert_violates(Invariant::JointConsensus);
+    }
+
+    #[test]
+    fn leader_must_be_established_first() {
+        let mut script = elected();
+        propose(&mut script, 2, joint(z(2, 1), &[1, 2]));
+        script.assert_violates(Invariant::JointConsensus);
+        script.assert_cites("before it is established");
     }
 
     #[test]
