@@ -629,6 +629,9 @@ mod tests {
                 committed.assert_intersect(first);
                 for second in successors(first, committed) {
                     committed.assert_intersect(second);
+                    // A longer chain therefore has no other voters than these.
+                    let base = &committed.configuration;
+                    assert!(second.configuration.may_follow(base, base));
                     // Another leader may have continued `committed` with any of the others.
                     for other in &firsts {
                         other.assert_intersect(second);

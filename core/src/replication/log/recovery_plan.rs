@@ -17,7 +17,8 @@
 //! segment indicates corruption rather than a crash during creation, because a segment gets its
 //! name only when its header is durable. A false report of corruption only costs time, whereas an
 //! undetected loss of an acknowledged record can lose data. Recovery therefore reports corruption
-//! whenever a single disk fault could explain what it finds.
+//! whenever a single disk fault could explain what it finds. The exception is the last batch before a
+//! crash: until the mark covers it, its corruption looks like a torn tail (row D3 of the fault model).
 
 use super::epochs::{self, EpochCopy};
 use super::high_water_mark::HighWaterMark;

@@ -33,12 +33,17 @@
 //! history of a leader in between, which has the entry by induction. Likewise, synchronisation never takes
 //! the entry from a voter, even if a crash interrupts it (`syncplan::plan`).
 //!
-//! The quorums of consecutive configurations overlap, and the voters change only once the previous change
-//! is committed (`Configuration::may_follow`). A candidate that has missed two changes therefore needs a voter
-//! that has the first one, and finds that voter ahead.
+//! The induction covers every leader that begins to synchronise, whether or not it becomes established.
 //!
-//! The argument assumes that peers follow the protocol, that an interrupted truncation or installation keeps
-//! the common prefix (see `log`), and that no disk returns undetected to an earlier state.
+//! The voters change only once the previous change is committed, and the last incoming voters remain a side
+//! (`Configuration::may_follow`). The quorums of a committed configuration and of its successors therefore
+//! overlap. A candidate may lack a change that is committed, and then need not meet the latest quorums. But
+//! that change was first committed with a majority of the candidate's own incoming voters, so the candidate
+//! needs a promise from one of them, and finds that voter ahead.
+//!
+//! The argument concerns one ensemble id. It assumes that peers follow the protocol, that an interrupted
+//! truncation or installation keeps the common prefix (see `log`), and that no disk returns undetected to an
+//! earlier state.
 //!
 //! # Modules
 //!

@@ -26,7 +26,8 @@ impl Leader {
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "the proposal has an unexpected zxid");
         if let Ok(Some(configuration)) = entry.configuration() {
-            // Invariant 6. Every drafter passes here, whatever made it change the configuration.
+            // Invariant 6. Every configuration but an ensemble's first passes here. The service drafts
+            // from the same two configurations, because it has applied all that is delivered.
             let last = local.expect_configuration();
             let committed = local.history.last_delivered_configuration();
             assert!(

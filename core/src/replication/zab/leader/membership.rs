@@ -51,8 +51,8 @@ impl Leader {
         for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
             healthy.remove(&server);
         }
-        // Invariant 6. Only the quorums of consecutive configurations overlap, so the next one
-        // waits for the commit of the last. The epoch must be established too, or an earlier
+        // Invariant 6. Only the quorums of consecutive configurations overlap, so the leader's
+        // draft waits for the commit of the last. The epoch must be established too, or an earlier
         // leader's competing configuration could still win (the Raft membership bug of 2015).
         if let Some(current) = local.history.settled_configuration() {
             if !current.is_voter(local.replica()) {

@@ -62,7 +62,8 @@ impl Leader {
             return;
         }
         // Invariant 2. This quorum overlaps the one that has promised each established epoch, so
-        // the new epoch exceeds them all. The voters would not promise a lower one.
+        // the new epoch exceeds them all. The voters would not promise a lower one. A candidate that
+        // has missed a committed reconfiguration may be wrong here, but fails in `epoch_acked`.
         let epoch = Epoch(highest.0 + 1);
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
@@ -97,9 +98,9 @@ impl Leader {
         let last = learner.history.iter().max().copied().unwrap_or_default();
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
-        // Invariant 4. The voters that promise this epoch overlap every quorum that has committed
-        // an entry, and they acknowledge no earlier leader from now on. If none of them is ahead of
-        // this server, its log therefore has all those entries. Otherwise it would truncate them.
+        // Invariant 4. The voters that promise this epoch overlap the quorum that has committed the
+        // first entry that this server lacks, and they acknowledge no earlier leader from now on. If
+        // none of them is ahead, no such entry exists. Otherwise this server would truncate it.
         // The election does not prove this, because a vote can be stale.
         if is_ahead && !established && local.expect_configuration().is_voter(learner.replica) {
             return Transition::Elect(StepDown::LearnerHasLaterLog);
