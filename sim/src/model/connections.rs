@@ -35,6 +35,8 @@ pub struct Connection {
     pub frames_received: u64,
     pub frames_sent: u64,
     pub last_input_ns: u64,
+    /// When the state machine got the latest of those frames.
+    pub last_frame_ns: u64,
     pub pending: VecDeque<PendingRequest>,
     /// The request to which the latest frame for the client has responded.
     pub answered: Option<PendingRequest>,
@@ -54,6 +56,7 @@ impl Connection {
             frames_received: 0,
             frames_sent: 0,
             last_input_ns: now_ns,
+            last_frame_ns: now_ns,
             pending: VecDeque::new(),
             answered: None,
             deferred_bytes: None,
@@ -65,6 +68,7 @@ impl Connection {
     fn receive(&mut self, now_ns: u64, frame: &ClientFrame<'_>) {
         self.frames_received += 1;
         self.last_input_ns = now_ns;
+        self.last_frame_ns = now_ns;
         let op = frame.op();
         if frame.connect.is_some() {
             self.connect.clone_from(&frame.connect);

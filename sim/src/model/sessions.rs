@@ -214,7 +214,9 @@ impl Sessions {
         } = commit.txn
         {
             let session = self.open.entry(id).or_default();
-            session.password = Some(password.unwrap_or(Password::computed(id)));
+            // An attachment logs the password that its client gave, so only the first one is believed.
+            let password = password.unwrap_or(Password::computed(id));
+            session.password.get_or_insert(password);
             session.timeout_ns = timeout_ms as u64 * NS_PER_MS;
             self.attach(now_ns, id, timeout_ms as u64);
         } else {

@@ -1,12 +1,13 @@
 //! `SingleEnsemble`: only the ensemble that clients use elects a leader, unless the operator has allowed
-//! a server to bootstrap another one.
+//! a server to bootstrap another one. A server whose file may predate a `reconfig` first waits for that ensemble.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
-use gamekeeper_core::base::Event;
+use gamekeeper_core::base::{Event, Probe};
+use gamekeeper_io::time::NS_PER_MS;
 
 #[derive(Default)]
 struct SingleEnsemble;
@@ -39,12 +40,69 @@ impl Check for SingleEnsemble {
     }
 }
 
+/// With `reconfigEnabled`, a file that lists only its own server as a voter may have outlived the growth of
+/// the ensemble. Only time lets that ensemble reach the empty server.
+#[derive(Default)]
+struct BootstrapWaits {
+    started_ns: u64,
+}
+
+inventory::submit!(Registration::new::<BootstrapWaits>(
+    &[Invariant::SingleEnsemble],
+    Lifetime::Process,
+    &[FactKind::Started, FactKind::Event]
+));
+
+impl Check for BootstrapWaits {
+    fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
+        match seen.fact {
+            Fact::Started(_) => self.started_ns = seen.at_ns,
+            Fact::Event(Event::Probe(Probe::Bootstrapped)) => {
+                let config = &model.process(seen).config().zab;
+                let lines = &config.file.members().0;
+                let voters = lines.iter().filter(|(_, line)| !line.observes);
+                if config.file.reconfig_enabled && voters.map(|(id, _)| *id).eq([seen.server()]) {
+                    let waited_ms = (seen.at_ns - self.started_ns) / NS_PER_MS;
+                    // The server's clock may run fast by the tolerated drift.
+                    let has_waited = waited_ms >= config.sync_limit * config.tick_ms * 99 / 100;
+                    findings.require(Invariant::SingleEnsemble, has_waited, || {
+                        seen.cite(format!(
+                            "bootstraps alone {waited_ms} ms after its start, which is less than syncLimit"
+                        ))
+                    });
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checks::testing::*;
     use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::ServerId;
+    use gamekeeper_core::members::Members;
+    use gamekeeper_core::replication::zab::ServerFile;
+
+    #[test]
+    fn server_that_lists_only_itself_waits_before_it_bootstraps() {
+        let bootstrap_after = |waited_ms| {
+            let mut script = Script::checking(Invariant::SingleEnsemble);
+            script.restart(1, |config, _| {
+                config.zab.file = ServerFile::new(ServerId(1), Members::numbered(1, 0));
+                config.zab.file.reconfig_enabled = true;
+                config.zab.tick_ms = 200;
+                config.zab.sync_limit = 5;
+            });
+            script.advance_ms(waited_ms);
+            script.event(1, Event::Probe(Probe::Bootstrapped));
+            script
+        };
+        bootstrap_after(1_000).assert_holds(Invariant::SingleEnsemble);
+        bootstrap_after(900).assert_violates(Invariant::SingleEnsemble);
+    }
 
     #[test]
     fn second_ensemble_leads_only_if_it_is_allowed() {

@@ -22,6 +22,7 @@ pub const PROTOCOL_ERRORS: &[Probe] = &[
     Probe::UndecodableMessage,
     Probe::UnreadableConfiguration,
     Probe::SnapshotCorruptedInTransit,
+    Probe::SnapshotNotLoaded,
 ];
 
 #[derive(Default)]
@@ -109,6 +110,13 @@ mod tests {
         let mut script = Script::checking(Invariant::Protocol);
         script.recover(4, |found| found.ensemble = None);
         script.event(4, Event::Probe(Probe::SnapshotCorruptedInTransit));
+        script.assert_violates(Invariant::Protocol);
+    }
+
+    #[test]
+    fn leaders_snapshot_must_load() {
+        let mut script = Script::checking(Invariant::Protocol);
+        script.event(1, Event::Probe(Probe::SnapshotNotLoaded));
         script.assert_violates(Invariant::Protocol);
     }
 }

@@ -4,6 +4,10 @@
 //! `ConnectedAfterExpiry` checks the same promise at the client, but only for sessions that then
 //! expire. This check compares each response with what the leaders have really received, whatever
 //! the server believes about its lease or about an election.
+//!
+//! A notification is rarely late by that measure, so it is compared with the renewals that its server has
+//! received. A late one needs a confirmation from after the client's ping was due. Without that, the server
+//! cannot know that the client has stopped pinging.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -12,10 +16,11 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::scenario::session_margin_ms;
 use crate::setup::exemption::Exemption;
-use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{ConnId, Mono, SessionId};
 use gamekeeper_core::proto::{ErrorCode, xid};
 use gamekeeper_core::server::Output;
+use gamekeeper_core::service::forwarding::LeaderReply;
 use gamekeeper_io::time::NS_PER_MS;
 use std::collections::BTreeMap;
 
@@ -25,36 +30,97 @@ struct LateResponse {
     gated: BTreeMap<ConnId, bool>,
     /// When this process last led. It then heard its clients without any message between servers.
     led_ns: u64,
+    renewals: Renewals,
+}
+
+/// What a process has been told by its leaders, or has known as the leader.
+#[derive(Default)]
+struct Renewals {
+    /// The latest start of each session's timeout that the process can be sure of, on its own clock.
+    sessions: BTreeMap<SessionId, Mono>,
+    /// The same for all sessions, because a new leader restarts them.
+    all: Mono,
+    /// When the last confirmation of an activity report arrived.
+    confirmed_ns: u64,
+}
+
+impl Renewals {
+    fn record(&mut self, seen: &Observation<'_>) {
+        match seen.fact {
+            Fact::Received { message, .. } => match message.reply() {
+                Some(LeaderReply::Touched { sessions, at, .. }) => {
+                    self.confirmed_ns = seen.at_ns;
+                    for session in sessions {
+                        let known = self.sessions.entry(*session).or_default();
+                        *known = (*at).max(*known);
+                    }
+                }
+                Some(LeaderReply::Begun { led_at, .. }) => self.all = self.all.max(*led_at),
+                _ => {}
+            },
+            Fact::Response { step, frame, .. } => {
+                if let Some(response) = &frame.connect {
+                    self.sessions.insert(response.session, step.now.mono);
+                }
+            }
+            Fact::StepHandled(step) if matches!(step.server.role(), Role::Leading { .. }) => {
+                self.all = step.now.mono;
+                self.confirmed_ns = seen.at_ns;
+            }
+            _ => {}
+        }
+    }
+
+    fn age_ms(&self, session: SessionId, now: Mono) -> u64 {
+        let own = self.sessions.get(&session).copied().unwrap_or_default();
+        now.ms_since(own.max(self.all))
+    }
 }
 
 inventory::submit!(Registration::new::<LateResponse>(
     &[Invariant::LateResponse],
     Lifetime::Process,
-    &[FactKind::StepHandled, FactKind::Output, FactKind::Response]
+    &[
+        FactKind::Received,
+        FactKind::StepHandled,
+        FactKind::Output,
+        FactKind::Response
+    ]
 ));
 
 impl Check for LateResponse {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
+        self.renewals.record(seen);
         let (Fact::StepHandled(step) | Fact::Output(step, _) | Fact::Response { step, .. }) =
             seen.fact
         else {
             return;
         };
+        let connections = &model.process(seen).connections;
         let leaves = self.track(&seen.fact);
         if matches!(step.server.role(), Role::Leading { .. }) {
             self.led_ns = seen.at_ns;
-        } else if let Some(conn) = leaves
-            && let Some(grant) = model.process(seen).connections.grant(conn)
+        } else if let Some((conn, kind)) = leaves
+            && let Some(grant) = connections.grant(conn)
             && let Some(reported_ns) = model.sessions().reported_ns(grant.session)
         {
             let timeout_ms = grant.timeout_ms;
-            let silent_ms = (seen.at_ns - reported_ns.max(self.led_ns)) / NS_PER_MS;
-            let is_in_time = silent_ms <= timeout_ms / 3 + session_margin_ms(timeout_ms);
+            let age_ms = match kind {
+                Frame::Response => (seen.at_ns - reported_ns.max(self.led_ns)) / NS_PER_MS,
+                Frame::Notification => self.renewals.age_ms(grant.session, step.now.mono),
+            };
+            let is_in_time = age_ms <= timeout_ms / 3 + session_margin_ms(timeout_ms);
+            let ping_due_ns = connections[conn].last_frame_ns + timeout_ms / 3 * NS_PER_MS;
+            let has_stopped_pinging = self.renewals.confirmed_ns > ping_due_ns;
+            let (may_leave, act, lack) = match kind {
+                Frame::Response => (is_in_time, "responds to", "heard of"),
+                Frame::Notification => (is_in_time || has_stopped_pinging, "notifies", "renewed"),
+            };
             let exemptions = Exemption::ReadOnlyMode.when(grant.is_read_only);
-            findings.require_unless(Invariant::LateResponse, exemptions, is_in_time, || {
+            findings.require_unless(Invariant::LateResponse, exemptions, may_leave, || {
                 seen.cite(format!(
-                    "responds to session {:#x}, whose timeout is {timeout_ms} ms, although no \
-                     leader has heard of it for {silent_ms} ms",
+                    "{act} session {:#x}, whose timeout is {timeout_ms} ms, although no \
+                     leader has {lack} it for {age_ms} ms",
                     grant.session.0
                 ))
             });
@@ -62,16 +128,24 @@ impl Check for LateResponse {
     }
 }
 
+enum Frame {
+    Response,
+    Notification,
+}
+
 impl LateResponse {
-    /// Returns the connection on which an output lets a response leave.
-    fn track(&mut self, fact: &Fact<'_>) -> Option<ConnId> {
+    /// Returns the connection on which an output lets a frame leave.
+    fn track(&mut self, fact: &Fact<'_>) -> Option<(ConnId, Frame)> {
         match *fact {
             Fact::Output(_, &Output::ClientGate { conn, gated: true }) => {
                 self.gated.insert(conn, false);
                 None
             }
             Fact::Output(_, &Output::ClientGate { conn, gated: false }) => {
-                self.gated.remove(&conn)?.then_some(conn)
+                self.gated.remove(&conn)?.then_some((conn, Frame::Response))
+            }
+            Fact::Response { conn, frame, .. } if frame.is_notification() => {
+                (!self.gated.contains_key(&conn)).then_some((conn, Frame::Notification))
             }
             Fact::Response { conn, frame, .. }
                 if frame
@@ -79,7 +153,7 @@ impl LateResponse {
                     .is_none_or(|header| header.xid != xid::NOTIFICATION) =>
             {
                 let Some(has_response) = self.gated.get_mut(&conn) else {
-                    return frame.header.map(|_| conn);
+                    return frame.header.map(|_| (conn, Frame::Response));
                 };
                 // A client trusts nothing once its credentials have been rejected.
                 *has_response = frame
@@ -97,6 +171,7 @@ mod tests {
     use super::*;
     use crate::checks::sessions::testing::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::replication::zab::message::Message;
 
     #[test]
     fn a_response_leaves_within_a_third_of_the_timeout_and_the_margin() {
@@ -107,6 +182,25 @@ mod tests {
         script.advance_ms(1);
         script.emit(2, &[pong(conn)]);
         script.assert_violates(Invariant::LateResponse);
+    }
+
+    #[test]
+    fn a_late_notification_needs_a_confirmation_from_after_the_ping_was_due() {
+        let notify = |confirmed_ms: u64| {
+            let (mut script, conn) = client_of_follower(Invariant::LateResponse);
+            let touched = LeaderReply::Touched {
+                sessions: Vec::new(),
+                at: Default::default(),
+                committed: Default::default(),
+            };
+            script.advance_ms(confirmed_ms);
+            script.receive(2, 1, &Message::App(touched.encode()));
+            script.advance_ms(12_000 - confirmed_ms);
+            script.emit(2, &[reply(conn, xid::NOTIFICATION, z(1, 1), ErrorCode::Ok)]);
+            script
+        };
+        notify(10_001).assert_holds(Invariant::LateResponse);
+        notify(9_999).assert_violates(Invariant::LateResponse);
     }
 
     fn open_gate_after(meanwhile: fn(&mut Script)) -> Script {

@@ -1,5 +1,6 @@
 //! What a server may send to a client, given the committed state of the client's session.
 
+mod attachment;
 mod bounded_leader_wait;
 mod bounded_staleness;
 mod complete_close;
@@ -8,6 +9,7 @@ mod early_ttl;
 mod expiry_during_stall;
 mod final_expiry;
 mod late_response;
+mod ping_behind_watches;
 mod read_only_ends;
 mod restored_watch_access;
 mod session_lease;

@@ -5,7 +5,9 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::model::sessions::Session;
 use gamekeeper_core::base::SessionId;
+use gamekeeper_core::proto::Password;
 
 #[derive(Default)]
 struct SessionPassword;
@@ -27,8 +29,12 @@ impl Check for SessionPassword {
             if request.is_some_and(|request| request.session == SessionId::NONE) {
                 return;
             }
-            let has_password = request
-                .is_some_and(|request| request.password.as_ref() == Some(&response.password));
+            let given = request.and_then(|request| request.password.as_ref());
+            let is_original = |session: &Session| {
+                session.password == Some(Password::given(given.map(|bytes| &bytes[..])))
+            };
+            let session = model.sessions().open.get(&response.session);
+            let has_password = given == Some(&response.password) && session.is_none_or(is_original);
             let is_denied = connection.grant.is_none();
             findings.require(
                 Invariant::SessionPassword,
@@ -67,6 +73,27 @@ mod tests {
         };
         script.handshake(1, &request, &response);
         script
+    }
+
+    #[test]
+    fn a_password_that_the_server_only_echoes_is_not_the_sessions() {
+        let mut script = Script::checking(Invariant::SessionPassword);
+        script.elect(1, 1, &[2, 3]);
+        script.open_session(1, SESSION, 30_000);
+        let guess = Bytes::from_static(&[0; 16]);
+        let request = ConnectRequest {
+            session: SESSION,
+            password: Some(guess.clone()),
+            ..ConnectRequest::default()
+        };
+        let response = ConnectResponse {
+            session: SESSION,
+            timeout_ms: 30_000,
+            password: guess,
+            ..ConnectResponse::expired(false)
+        };
+        script.handshake(1, &request, &response);
+        script.assert_violates(Invariant::SessionPassword);
     }
 
     #[test]

@@ -4,8 +4,7 @@
 //! No leader truncates a delivered transaction, so it can only be missing if it was not durable
 //! when it was acknowledged. Transactions that were never delivered may be truncated.
 //!
-//! A server whose recovery reports corruption is not checked, because it knows that it has lost
-//! data and does not vote.
+//! A server whose recovery reports corruption is exempt if it has a new incarnation, which does not vote.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
@@ -16,7 +15,7 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::source::EventSource;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Event, ServerId, Zxid};
+use gamekeeper_core::base::{Event, Incarnation, ServerId, Zxid};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -25,6 +24,8 @@ struct DurableAck {
     acked: BTreeMap<ServerId, (Zxid, EventSource)>,
     /// The same for the disks that were replaced, until their servers recover.
     replaced: BTreeMap<ServerId, (Zxid, EventSource)>,
+    /// The incarnation at each server's last recovery.
+    incarnations: BTreeMap<ServerId, Incarnation>,
 }
 
 inventory::submit!(Registration::new::<DurableAck>(
@@ -48,8 +49,12 @@ impl Check for DurableAck {
                     *acked = (*acked).min(zxid);
                 }
             }
-            Fact::Event(&Event::Recovered { last, .. }) => {
-                self.check_recovery(seen.by(), last, model.ensemble(seen), findings)
+            Fact::Event(&Event::Recovered {
+                last, incarnation, ..
+            }) => {
+                let keeps_vote =
+                    self.incarnations.insert(seen.server(), incarnation) == Some(incarnation);
+                self.check_recovery(seen.by(), last, keeps_vote, model.ensemble(seen), findings)
             }
             Fact::DiskReplaced(server) => self.replaced.extend(self.acked.remove_entry(&server)),
             _ => {}
@@ -62,6 +67,7 @@ impl DurableAck {
         &mut self,
         by: EventSource,
         last: Zxid,
+        keeps_vote: bool,
         ensemble: &Ensemble,
         findings: &mut Findings,
     ) {
@@ -83,11 +89,11 @@ impl DurableAck {
             let lost = ensemble.delivered.last_of(Zxid(last.0 + 1)..=acked);
             lost.map(|lost| evidence![
                 when => "acknowledged everything up to zxid {acked} as durable",
-                by => "recovered a log that ends at zxid {last} and reports no corruption",
+                by => "recovered a log that ends at zxid {last}, and keeps its incarnation",
                 "zxid {lost} was delivered and is missing",
 ])
         };
-        let exemptions = Exemption::CorruptDisk.when(condition.lacks_data())
+        let exemptions = Exemption::CorruptDisk.when(condition.lacks_data() && !keeps_vote)
             | Exemption::ReplacedDisk.when(kept.is_none());
         findings.forbid_unless(Invariant::DurableAck, exemptions, loss);
     }
@@ -99,27 +105,30 @@ mod tests {
     use crate::checks::testing::*;
 
     /// Server 1 acknowledges 1.3, and recovers a log that ends at 1.2.
-    fn loses_an_entry(last_delivered: Zxid, condition: DiskCondition) -> Script {
+    fn loses_an_entry(last_delivered: Zxid, condition: DiskCondition, incarnation: u64) -> Script {
         let mut script = Script::checking(Invariant::DurableAck);
         script.event(1, acked(z(1, 3)));
         script.event(2, delivered(last_delivered, 0));
         script.recover(1, |found| {
             found.last = z(1, 2);
             found.condition = condition;
+            found.incarnation = incarnation;
         });
         script
     }
 
     #[test]
     fn only_undelivered_transactions_may_be_gone_after_recovery() {
-        loses_an_entry(z(1, 2), DiskCondition::Intact).assert_holds(Invariant::DurableAck);
-        loses_an_entry(z(1, 3), DiskCondition::Intact).assert_violates(Invariant::DurableAck);
+        loses_an_entry(z(1, 2), DiskCondition::Intact, 1).assert_holds(Invariant::DurableAck);
+        loses_an_entry(z(1, 3), DiskCondition::Intact, 1).assert_violates(Invariant::DurableAck);
     }
 
     #[test]
-    fn server_that_reports_corruption_is_exempt() {
-        let script = loses_an_entry(z(1, 3), DiskCondition::Corrupt { mark: z(1, 3) });
-        script.assert_exempt(Invariant::DurableAck, Exemption::CorruptDisk);
+    fn server_that_reports_corruption_is_exempt_only_with_a_new_incarnation() {
+        let corrupt = DiskCondition::Corrupt { mark: z(1, 3) };
+        loses_an_entry(z(1, 3), corrupt, 2)
+            .assert_exempt(Invariant::DurableAck, Exemption::CorruptDisk);
+        loses_an_entry(z(1, 3), corrupt, 1).assert_violates(Invariant::DurableAck);
     }
 
     #[test]

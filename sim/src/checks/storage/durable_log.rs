@@ -1,7 +1,8 @@
 //! The moments at which a server's log must be durable. Each is compared with the simulated disk,
 //! because `DurableAck` finds a false promise only if the server loses power before its next sync.
 //!
-//! * `AckedLogIsDurable`: when the server acknowledges it.
+//! * `AckedLogIsDurable`: when the server acknowledges it, and when it has chosen a leader. Discovery then
+//!   compares its position, which a crash must not change.
 //! * `EpochHasHistory`: when the server stores a current epoch, up to the end of that epoch's history.
 //!   Elections compare current epochs first, so a replica that breaks this rule can win with a short log.
 //! * `LogIsFirst`: before the server gives its own snapshot a name, and before it acts on a committed
@@ -18,7 +19,7 @@ use crate::model::per_server::PerServer;
 use crate::model::replicas::acknowledged;
 use crate::scenario::SNAPSHOT_PREFIX;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{DiskOp, EnsembleId, Epoch, Event, Zxid};
+use gamekeeper_core::base::{DiskOp, EnsembleId, Epoch, Event, Probe, Zxid};
 use gamekeeper_core::server::Output;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -36,6 +37,8 @@ struct ProcessLog {
     writes: LogWrites,
     /// The server is elected but not yet established.
     is_candidate: bool,
+    /// A crash could restore the entries that the server has dropped.
+    is_truncating: bool,
     delivered: Zxid,
     /// The configurations that are logged but not delivered.
     configurations: BTreeSet<Zxid>,
@@ -86,8 +89,17 @@ impl Check for DurableLog {
                 }
             }
             Fact::Event(&Event::Role(role)) => {
-                log.is_candidate = role == Role::Electing { leader: server }
+                log.is_candidate = role == Role::Electing { leader: server };
+                if let Role::Electing { .. } = role {
+                    let last = log.writes.last();
+                    let act = format_args!("ends an election with a log up to");
+                    require_durable(log, Invariant::AckedLogIsDurable, last, act);
+                    findings.require(Invariant::AckedLogIsDurable, !log.is_truncating, || {
+                        seen.cite("ends an election before its truncation is durable")
+                    });
+                }
             }
+            Fact::Event(Event::Probe(Probe::LogTruncated)) => log.is_truncating = true,
             Fact::Event(&Event::EpochAccepted(epoch)) if log.is_candidate => {
                 if let Some(ensemble) = model.ensembles().id_of(server) {
                     let last = log.writes.last();
@@ -103,7 +115,10 @@ impl Check for DurableLog {
                     require_durable(log, Invariant::EpochHasHistory, *end, act);
                 }
             }
-            Fact::Event(event) => log.writes.record_event(event, model.process(seen).disk()),
+            Fact::Event(event) => {
+                log.is_truncating &= !matches!(event, Event::Truncated { .. });
+                log.writes.record_event(event, model.process(seen).disk());
+            }
             _ => {}
         }
     }
@@ -170,10 +185,31 @@ mod tests {
     }
 
     #[test]
+    fn election_ends_only_with_a_durable_log() {
+        let leader = ServerId(2);
+        let electing = Event::Role(Role::Electing { leader });
+        let truncating = Event::Probe(Probe::LogTruncated);
+        let mut script = Script::checking(Invariant::AckedLogIsDurable);
+        write_two(&mut script, 1);
+        let truncated = Event::Truncated { zxid: z(1, 1) };
+        script.events(1, [truncating.clone(), truncated, electing.clone()]);
+        script.assert_holds(Invariant::AckedLogIsDurable);
+        script.events(1, [truncating, electing.clone()]);
+        script.assert_violates(Invariant::AckedLogIsDurable);
+
+        let mut script = Script::checking(Invariant::AckedLogIsDurable);
+        write_two(&mut script, 1);
+        script.event(1, electing);
+        script.assert_violates(Invariant::AckedLogIsDurable);
+    }
+
+    #[test]
     fn current_epoch_needs_the_shortest_log_of_its_proposers() {
         let mut script = Script::checking(Invariant::EpochHasHistory);
         script.emit(1, &[write_log(z(1, 1), b"a")]);
+        script.emit(1, &[sync_file(&segment_of(z(1, 1)))]);
         write_two(&mut script, 2);
+        script.emit(2, &[sync_file(&segment_of(z(1, 2)))]);
         for id in [1, 2] {
             let leader = ServerId(id);
             script.event(id, Event::Role(Role::Electing { leader }));
