@@ -43,6 +43,7 @@ const BANDWIDTH_PERMILLE: u64 = 250;
 /// The bandwidths of a busy uplink. They are low, because a run's CPU time grows with its bytes.
 pub(super) const UPLINK_BYTES_PER_S: RangeInclusive<u64> = 64_000..=200_000;
 const LAG_FAULTS_MAX: usize = 150;
+const LAGGING_DISK_PERMILLE: u64 = 600;
 pub(super) const PRODUCTION_TICK_MS: u32 = 2_000;
 pub(super) const PRODUCTION_SESSION_MS: RangeInclusive<u64> = 4_000..=40_000;
 pub(super) const TICK_MS_MAX: u64 = 4_000;
@@ -1024,11 +1025,16 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                     Fault::PartitionLink { a, b, direction },
                 )
             };
-            (0..faults_ms)
-                .step_by(timeout_ms as usize)
-                .take(LAG_FAULTS_MAX)
-                .map(hold)
-                .collect()
+            let times = (0..faults_ms).step_by(timeout_ms as usize);
+            let mut faults = Vec::from_iter(times.take(LAG_FAULTS_MAX).map(hold));
+            // A follower whose disk cannot keep up lags further and further, but does not time out.
+            if rng.chance(LAGGING_DISK_PERMILLE) {
+                let target = Target::Follower(1);
+                let extra_us = timing.tick_ms * rng.range(300, 1200);
+                let slow = Fault::SlowDisk { target, extra_us };
+                faults.push(planned(faults_ms / 4, faults_ms / 2, slow));
+            }
+            faults
         }
         Feature::Absence if scenario.cluster.voters > 4 => {
             let mut voters = Vec::from_iter(members.take(scenario.cluster.voters.into()));

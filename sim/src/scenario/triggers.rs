@@ -8,6 +8,7 @@ use super::event_kind::{Change, EventKind};
 use super::feature::Feature;
 use super::operator::{Action, PlannedAction};
 use super::types::{Kind, STORM_MS, Scenario};
+use gamekeeper_core::base::Probe;
 use gamekeeper_runner::plan::{
     Direction, DiskOperation, Fault, KillMode, Party, PlannedFault, Target, Trigger,
 };
@@ -24,11 +25,22 @@ const PEER_PERMILLE: u64 = 250;
 /// Share of the faults that follow their event after a delay, and the range of that delay.
 const DELAYED_PERMILLE: u64 = 400;
 const DELAY_US: (u64, u64) = (10, 5_000);
+/// Share of the faults whose event also slows its server's disk. That stretches the phase which the event
+/// begins, so that the server notices the fault within it.
+const STRETCHED_PERMILLE: u64 = 300;
+/// The events that begin a change of several disk operations, which a server must finish or undo.
+const LONG_CHANGES: [EventKind; 3] = [
+    EventKind::Probe(Probe::LogTruncated),
+    EventKind::Probe(Probe::SnapshotReceived),
+    EventKind::Change(Change::SessionExpiring),
+];
+/// For each of them, the share of the storms in which its server loses its connections in the middle.
+const BROKEN_CHANGE_PERMILLE: u64 = 250;
 /// Share of the operator's reconfigurations that are interrupted.
 const INTERRUPTED_PERMILLE: u64 = 500;
 /// Share of a storm's interruptions that last long, and how long. The other servers then commit more
 /// than their leader keeps in memory, so the isolated one returns by a snapshot.
-const LONG_INTERRUPTION_PERMILLE: u64 = 600;
+const LONG_INTERRUPTION_PERMILLE: u64 = 900;
 const LONG_INTERRUPTION_MS: (u64, u64) = (8_000, 24_000);
 /// Share of the other reconfigurations in which the leader's disk is slow.
 const SLOWED_PERMILLE: u64 = 600;
@@ -57,16 +69,44 @@ pub(super) fn generate(scenario: &Scenario, usual_ms: u64) -> Vec<PlannedFault> 
         faults_ms: scenario.phases.faults_ms,
         rng,
     };
+    for kind in LONG_CHANGES {
+        let rng = &mut fork(scenario.seed, &format!("break {kind}"));
+        if permille > 0 && rng.chance(BROKEN_CHANGE_PERMILLE) {
+            let target = Target::Event(Party::Server);
+            let at_ms = rng.below(generator.faults_ms / 2 + 1);
+            let broken = PlannedFault::new(at_ms, 0, Fault::BreakConnections { target })
+                .with_trigger(Trigger::on(kind));
+            plan.push(stretch(&broken, generator.timeout_ms, rng));
+            plan.push(broken);
+        }
+    }
     for kind in EventKind::all() {
         // A stream for each kind, so that a new probe changes only the runs that reach it.
         generator.rng = fork(scenario.seed, &format!("trigger {kind}"));
+        let stretches = &mut fork(scenario.seed, &format!("stretch {kind}"));
         for nth in 1..=NTH_MAX {
             if generator.rng.below(1000 * nth * nth) < permille {
-                plan.push(generator.planned(kind, nth));
+                let planned = generator.planned(kind, nth);
+                if stretches.chance(STRETCHED_PERMILLE) {
+                    plan.push(stretch(&planned, generator.timeout_ms, stretches));
+                }
+                plan.push(planned);
             }
         }
     }
     plan
+}
+
+/// Generates a slow disk that begins at the event of `planned`. `timeout_ms` is the leader timeout.
+fn stretch(planned: &PlannedFault, timeout_ms: u64, rng: &mut RandomStream) -> PlannedFault {
+    let slow = Fault::SlowDisk {
+        target: Target::Event(Party::Server),
+        extra_us: timeout_ms * rng.log_range(20, 1000),
+    };
+    let mut trigger = planned.trigger.clone().expect("the fault has an event");
+    trigger.delay_us = 0;
+    let for_ms = rng.log_range(timeout_ms, 10 * timeout_ms);
+    PlannedFault::new(planned.at_ms, for_ms, slow).with_trigger(trigger)
 }
 
 /// Isolates the leader in the middle of some of the operator's reconfigurations, before its peers

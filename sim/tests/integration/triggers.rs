@@ -1,5 +1,6 @@
 //! Tests of faults that begin at an event.
 
+use gamekeeper_core::base::Probe;
 use gamekeeper_reports::rundir::TraceEvent;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::{Keep, System};
@@ -80,6 +81,9 @@ fn storms_give_every_kind_of_event_a_similar_number_of_triggers() {
     // Episodes and reconfigurations add triggers for some changes of state.
     let mut kinds = EventKind::all();
     kinds.retain(|kind| !matches!(kind, EventKind::Change(_)));
+    // Storms add triggers for the events that begin a long change on a disk.
+    let long_changes = [Probe::LogTruncated, Probe::SnapshotReceived].map(EventKind::Probe);
+    kinds.retain(|kind| !long_changes.contains(kind));
     let counts = Vec::from_iter(kinds.iter().map(|kind| counts[&kind.to_string()]));
     let fewest = counts.iter().min().unwrap();
     let most = counts.iter().max().unwrap();
