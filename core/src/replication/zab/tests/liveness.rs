@@ -3,7 +3,7 @@
 
 use super::cluster::{Item, TestCluster};
 use super::disk::last_of;
-use crate::base::{Epoch, ServerId, Zxid};
+use crate::base::{Epoch, Probe, ServerId, Zxid};
 use crate::members::Members;
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{LinkKind, ZabInput};
@@ -45,6 +45,31 @@ fn a_majority_does_not_wait_for_a_disk_that_hung_during_discovery() {
         cluster.paused_disks.insert(hung);
         cluster.start(ServerId(3));
         cluster.run_until(2_000, "a leader", |cluster| cluster.leader().is_some());
+    }
+}
+
+/// A vote can be stale, so the election does not show that the candidate has the most recent log.
+#[test]
+fn a_candidate_steps_down_for_a_voter_whose_promise_shows_a_more_recent_log() {
+    let voter = ServerId(1);
+    let candidate = ServerId(2);
+    for is_ahead in [false, true] {
+        let mut cluster = interrupted_discovery(voter);
+        let mut ends = cluster.servers[&candidate].ends.iter();
+        let (&link, _) = ends
+            .find(|(_, end)| end.peer == voter && end.kind == LinkKind::Learner)
+            .expect("the voter has dialled the candidate");
+        let delivered = last_of(&cluster.servers[&candidate].state);
+        let mut history = vec![delivered];
+        history.extend(is_ahead.then_some(Zxid::new(Epoch(1), 9)));
+        let message = Message::AckEpoch {
+            promised: true,
+            current: Epoch(1),
+            history,
+        };
+        cluster.step(candidate, ZabInput::Message { link, message });
+        let probes = &cluster.invariants.probes;
+        assert_eq!(probes.contains_key(&Probe::LearnerHasLaterLog), is_ahead);
     }
 }
 
