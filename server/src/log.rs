@@ -247,7 +247,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         }
         Event::SnapshotInstalled { zxid, .. } => info!(%zxid, "installed the leader's snapshot"),
         Event::SnapshotTaken { zxid } => info!(%zxid, "wrote a snapshot"),
-        Event::Halted { reason } => error!(%reason, "server halted"),
+        Event::Halted { reason, .. } => error!(%reason, "server halted"),
         Event::Probe(_) => {}
         Event::Configuration(configuration) => {
             let voters = |members: &MemberEntries| {

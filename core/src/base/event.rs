@@ -276,8 +276,30 @@ pub enum Event {
     Probe(Probe),
     /// The server stopped itself after an error and has to be restarted.
     Halted {
+        kind: HaltKind,
+        /// The message for the operator.
         reason: String,
     },
+}
+
+/// Why a server has stopped itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HaltKind {
+    /// A disk operation has failed, or the only copy of the data is corrupt.
+    Disk,
+    /// A file has the format of another release.
+    Format,
+    /// The data is at a feature level that this release does not support.
+    FeatureLevel,
+    /// The operator has retired the data directory, has imported one of the last epochs, or has given
+    /// the directory the wrong owner, server id or `zoo.cfg`.
+    Operator,
+    /// A transaction with a valid checksum cannot be parsed or applied.
+    Transaction,
+    /// A snapshot with a valid checksum cannot be loaded.
+    Snapshot,
+    /// A disk operation has returned the result of another kind of operation.
+    DiskResult,
 }
 
 impl Event {

@@ -10,7 +10,7 @@ mod snapshot_schedule;
 pub mod zab;
 
 use crate::base::disk::SnapshotSize;
-use crate::base::event::{DiskCondition, Notice, Payload, Role};
+use crate::base::event::{DiskCondition, HaltKind, Notice, Payload, Role};
 use crate::base::{
     DiskDone, Event, FeatureLevel, Incarnation, Inventory, LinkId, LinkKind, Mono, Now, Outbox,
     Output, Owner, Probe, ServerId, Zxid, earlier,
@@ -35,9 +35,18 @@ use std::net::IpAddr;
 pub enum ReplicationError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Zab halted or rejected the recovered state. The string is the message for the operator.
-    #[error("{0}")]
-    Halted(String),
+    /// Zab halted or rejected the recovered state.
+    #[error("{reason}")]
+    Halted { kind: HaltKind, reason: String },
+}
+
+impl ReplicationError {
+    pub fn halt_kind(&self) -> HaltKind {
+        match self {
+            ReplicationError::Store(error) => error.halt_kind(),
+            ReplicationError::Halted { kind, .. } => *kind,
+        }
+    }
 }
 
 /// A snapshot that the leader is sending.
@@ -366,7 +375,9 @@ impl Replication {
                 ZabOutput::Store(command) => self.store_command(command),
                 ZabOutput::Send { link, message } => self.send(link, &message, out),
                 ZabOutput::Out(output) => out.push(output),
-                ZabOutput::Halt { reason } => return Err(ReplicationError::Halted(reason)),
+                ZabOutput::Halt { kind, reason } => {
+                    return Err(ReplicationError::Halted { kind, reason });
+                }
             }
         }
         Ok(self.advance_local_snapshot())
@@ -503,7 +514,7 @@ impl Replication {
             }
             (Some(found), Err(reason)) => {
                 let zxid = found.snapshot.map_or(Zxid::ZERO, |(zxid, _)| zxid);
-                self.halt(format!("snapshot {zxid}: {reason}"));
+                self.halt(HaltKind::Snapshot, format!("snapshot {zxid}: {reason}"));
             }
             (None, Ok(loaded)) => {
                 if let Some(incoming) = &mut self.incoming {
@@ -521,8 +532,8 @@ impl Replication {
         }
     }
 
-    fn halt(&mut self, reason: String) {
-        self.outputs.push(ZabOutput::Halt { reason });
+    fn halt(&mut self, kind: HaltKind, reason: String) {
+        self.outputs.push(ZabOutput::Halt { kind, reason });
     }
 
     /// Starts Zab from the recovered state. The service does not start while that state is
@@ -540,7 +551,7 @@ impl Replication {
         };
         let boot = match Boot::new(self.config.me, self.new_incarnation, found, lineage) {
             Ok(boot) => boot,
-            Err(error) => return self.halt(error.to_string()),
+            Err(error) => return self.halt(error.halt_kind(), error.to_string()),
         };
         if !is_unrepaired && boot.is_unused(&self.config) {
             self.emptied = Some(emptied);
@@ -561,7 +572,7 @@ impl Replication {
             self.outputs.push(recovered.into());
         }
         if let Err(error) = boot.check(&self.config) {
-            return self.halt(error.to_string());
+            return self.halt(error.halt_kind(), error.to_string());
         }
         let config = self.config.clone();
         let out = &mut self.outputs;

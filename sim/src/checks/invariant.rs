@@ -86,6 +86,7 @@ invariants! {
     EpochHasHistory(FaultModel, "a replica stores a current epoch only when it holds that epoch's history durably", "NEWLEADER sent to a non-voter that has only the committed entries"),
     LogIsFirst(Always, "a server completes a snapshot or applies a configuration only when its log is durable up to there", "a snapshot of transactions that the server applied before its own fsync"),
     FailedSyncHalts(Always, "a server halts as soon as a sync of its directory fails, whatever the error", "an error that an earlier one hides, or that is retried because the disk is only full"),
+    ExplainedHalt(FaultModel, "a server halts only for a reason that a disk fault, a release or the operator can cause", "a transaction that the leader has validated against another state, or a snapshot that the server cannot read back"),
     GaplessSegment(FaultModel, "a new log segment omits no committed transaction before a committed record", "a recovery that copies the records around a corrupt one"),
     FilesComplete(Always, "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     RepairNeedsQuorum(Always, "a server repairs missing or corrupt files only once a quorum without it has responded to a leader since its start", "a repair that trusts a leader whose quorum is gone"),

@@ -89,7 +89,7 @@ impl Servers {
                     self[by.server].process.sync.send(peer, applied, message);
                 }
             }
-            Fact::Event(Event::Halted { reason }) => server.halted = Some(reason.clone()),
+            Fact::Event(Event::Halted { reason, .. }) => server.halted = Some(reason.clone()),
             // Elections and commits of another ensemble are not progress for the clients.
             _ if is_in_other_ensemble => {}
             Fact::Event(event) => {

@@ -319,7 +319,7 @@ fn recorded(event: &Event) -> Option<stored::Event> {
         Event::Probe(probe) => stored::Event::Probe {
             name: probe.to_string(),
         },
-        Event::Halted { reason } => stored::Event::Halted {
+        Event::Halted { reason, .. } => stored::Event::Halted {
             reason: reason.clone(),
         },
     })

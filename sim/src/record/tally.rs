@@ -3,8 +3,8 @@
 use super::message_counts::MessageCounts;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, Observation};
-use crate::setup::releases::is_about_release;
 use gamekeeper_core::base::Event;
+use gamekeeper_core::base::event::HaltKind;
 use gamekeeper_core::server::Output;
 use gamekeeper_reports::rundir::Outcome;
 use std::collections::BTreeMap;
@@ -45,10 +45,8 @@ impl Tally {
             Fact::Event(Event::Recovered { .. }) if !model.is_in_other_ensemble(seen.server()) => {
                 self.recoveries += u64::from(seen.by().process > 1)
             }
-            Fact::Output(_, Output::Event(Event::Halted { reason }))
-                if is_about_release(reason) =>
-            {
-                self.later_releases_rejected += 1
+            Fact::Output(_, Output::Event(Event::Halted { kind, .. })) => {
+                self.later_releases_rejected += u64::from(*kind == HaltKind::FeatureLevel)
             }
             Fact::Performed(name) => *self.actions.entry(name.into()).or_default() += 1,
             Fact::Skipped { kind, reason } => {

@@ -53,8 +53,3 @@ impl Releases {
         self.is_above_first_level && self.previous.contains(&server)
     }
 }
-
-/// True if a server halts for this reason because its data is of a later release.
-pub fn is_about_release(halt_reason: &str) -> bool {
-    halt_reason.contains("feature level")
-}

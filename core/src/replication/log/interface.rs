@@ -1,7 +1,7 @@
 //! The store's configuration, commands, events and errors.
 
 use crate::base::disk::{DiskError, DiskRequest};
-use crate::base::event::{CorruptionSite, DiskCondition};
+use crate::base::event::{CorruptionSite, DiskCondition, HaltKind};
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::base::{FeatureLevel, Probe};
 use crate::committed_log::Entry;
@@ -193,6 +193,18 @@ pub enum StoreError {
         level: FeatureLevel,
         level_max: FeatureLevel,
     },
+}
+
+impl StoreError {
+    pub fn halt_kind(&self) -> HaltKind {
+        match self {
+            StoreError::Disk(..) => HaltKind::Disk,
+            StoreError::NotListed => HaltKind::DiskResult,
+            StoreError::Denied(_) => HaltKind::Operator,
+            StoreError::UnknownFormat { .. } => HaltKind::Format,
+            StoreError::UnknownLevel { .. } => HaltKind::FeatureLevel,
+        }
+    }
 }
 
 /// The outputs of the store.

@@ -1,6 +1,7 @@
 //! Zab's initial state, and the checks of a data directory against the server's configuration.
 
 use super::config::ZabConfig;
+use crate::base::event::HaltKind;
 use crate::base::{EnsembleId, Epoch, Incarnation, ReplicaId, ServerId, Zxid};
 use crate::committed_log::{Entry, Lineage};
 use crate::members::Configuration;
@@ -50,6 +51,20 @@ pub enum BootError {
          return, and they would form a second ensemble"
     )]
     RecoveredWithoutLine,
+}
+
+impl BootError {
+    pub fn halt_kind(&self) -> HaltKind {
+        match self {
+            BootError::Configuration(..) => HaltKind::Transaction,
+            BootError::SoleCopyCorrupt => HaltKind::Disk,
+            BootError::Retired
+            | BootError::OtherServer(_)
+            | BootError::OtherSoleVoter(_)
+            | BootError::NotStandalone(_)
+            | BootError::RecoveredWithoutLine => HaltKind::Operator,
+        }
+    }
 }
 
 /// The durable state of a server at the start of a process.

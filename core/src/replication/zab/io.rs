@@ -1,6 +1,7 @@
 //! The inputs and outputs of Zab.
 
 use super::messages::message::Message;
+use crate::base::event::HaltKind;
 use crate::base::{Event, FeatureLevel, LinkId, LinkKind, Output, ServerId};
 use crate::committed_log::Update;
 use crate::members::Members;
@@ -64,6 +65,7 @@ pub enum ZabOutput {
     Out(Output),
     /// The server must stop after a fatal error, such as a protocol violation by a peer.
     Halt {
+        kind: HaltKind,
         reason: String,
     },
 }

@@ -10,7 +10,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::messages::MessageKind;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::snapshot_format::snapshot_level;
-use crate::setup::releases::is_about_release;
+use gamekeeper_core::base::event::HaltKind;
 use gamekeeper_core::base::{DiskOp, DiskRequest, Event, FeatureLevel};
 use gamekeeper_core::server::Output;
 
@@ -47,8 +47,8 @@ impl Check for ReadableByRelease {
             Fact::Output(_, Output::Event(Event::Configuration(last))) => {
                 ("logged an entry", Some(last.level))
             }
-            Fact::Output(_, Output::Event(Event::Halted { reason }))
-                if is_about_release(reason) =>
+            Fact::Output(_, Output::Event(Event::Halted { kind, reason }))
+                if *kind == HaltKind::FeatureLevel =>
             {
                 return findings.require(Invariant::ReadableByRelease, !self.has_written, || {
                     seen.cite(format!("wrote to its disk, and then halted: {reason}"))
@@ -171,6 +171,7 @@ mod tests {
     #[test]
     fn rejected_directory_is_only_read() {
         let halted = Output::Event(Event::Halted {
+            kind: HaltKind::FeatureLevel,
             reason: "the data is of feature level 2".into(),
         });
         let mut script = Script::checking(Invariant::ReadableByRelease);

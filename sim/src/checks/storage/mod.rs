@@ -6,6 +6,7 @@ mod durable_ack;
 mod durable_log;
 mod epoch_is_durable;
 mod explained_corruption;
+mod explained_halt;
 mod failed_sync_halts;
 mod files_complete;
 mod gapless_segment;

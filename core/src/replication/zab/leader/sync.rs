@@ -5,7 +5,7 @@
 
 use super::learner_progress::{SnapshotTransfer, SyncStage};
 use super::{Leader, LeaderPhase};
-use crate::base::event::Notice;
+use crate::base::event::{HaltKind, Notice};
 use crate::base::limits::{EPOCH_MAX, SNAPSHOT_CHUNKS_MAX};
 use crate::base::{Epoch, Event, LinkId, Now};
 use crate::committed_log::{SnapshotReader, Update};
@@ -57,6 +57,7 @@ impl Leader {
         if highest.0 >= EPOCH_MAX {
             let reason = "the epochs are exhausted: export the data, and import it on every server";
             out.push(ZabOutput::Halt {
+                kind: HaltKind::Operator,
                 reason: reason.to_string(),
             });
             return;

@@ -16,7 +16,7 @@ use super::liveness::peer_view::PeerView;
 use super::messages::message::Message;
 use super::messages::status::{Origin, Position, Status};
 use super::recent_log::{HistoryLimits, Needed};
-use crate::base::event::Notice;
+use crate::base::event::{HaltKind, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
     EnsembleId, Epoch, Event, FeatureLevel, Inventory, LinkId, Mono, Now, ReplicaId, ServerId, Zxid,
@@ -290,7 +290,8 @@ impl LocalState {
             Ok(ConfigurationChange::Changed) => self.configuration_changed(out),
             Err(error) => {
                 let reason = format!("the configuration at zxid {}: {error}", entry.zxid);
-                return out.push(ZabOutput::Halt { reason });
+                let kind = HaltKind::Transaction;
+                return out.push(ZabOutput::Halt { kind, reason });
             }
         }
         out.push(LogCommand::Append(entry).into());
@@ -358,7 +359,8 @@ impl LocalState {
         self.epochs.write_next(out);
         if record.is_retired {
             let reason = RETIRED.to_string();
-            out.push(ZabOutput::Halt { reason });
+            let kind = HaltKind::Operator;
+            out.push(ZabOutput::Halt { kind, reason });
         }
     }
 }

@@ -579,7 +579,7 @@ impl TestCluster {
             ZabOutput::Log(command) => self.log(id, command),
             ZabOutput::Store(command) => self.store(id, command),
             ZabOutput::Service(update) => self.update(id, update),
-            ZabOutput::Halt { reason } => panic!("s{id} halts: {reason}"),
+            ZabOutput::Halt { reason, .. } => panic!("s{id} halts: {reason}"),
             ZabOutput::Out(output) => self.link(id, output),
         }
     }
