@@ -18,10 +18,10 @@ MISS_PROBABILITY_MAX = 0.25
 
 
 def read_runs(directory):
-    """Returns the runs of a sweep in the order in which they ended, or none if it did not start."""
+    """Returns the runs with a result in the order in which they ended, or none if the sweep did not start."""
     path = directory / "results.jsonl"
     lines = path.read_text().splitlines() if path.exists() else []
-    return [run for run in map(json.loads, lines) if "verdict" in run]
+    return [run for run in map(json.loads, lines) if "verdict" in run and not run.get("has_no_result")]
 
 
 def describe(run):

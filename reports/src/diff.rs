@@ -111,16 +111,24 @@ impl Difference {
         let mut before = BTreeMap::new();
         let mut old_starts = BTreeSet::new();
         let mut new_starts = BTreeSet::new();
+        // The signatures of the runs without a result, which cannot be compared.
+        let mut kills = BTreeSet::new();
         let old = merge(&[old_path], |sweep, run| {
             old_starts.insert(RunKey::of_open_start(sweep, run));
-            before.insert(RunKey::of(sweep, run), RunResult::of(&run.outcome));
+            if run.outcome.has_no_result {
+                kills.insert(run.outcome.verdict.signature());
+            } else {
+                before.insert(RunKey::of(sweep, run), RunResult::of(&run.outcome));
+            }
         })?;
         let mut in_both = 0;
         let mut changed = Vec::new();
         let mut differences = BTreeMap::new();
         let new = merge(&[new_path], |sweep, run| {
             new_starts.insert(RunKey::of_open_start(sweep, run));
-            if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
+            if run.outcome.has_no_result {
+                kills.insert(run.outcome.verdict.signature());
+            } else if let Some(before) = before.remove(&RunKey::of(sweep, run)) {
                 in_both += 1;
                 let after = RunResult::of(&run.outcome);
                 let names = before.differences(&after);
@@ -135,8 +143,9 @@ impl Difference {
             }
         })?;
         changed.sort();
-        let is_added = |failure: &&Failure| is_only_in(failure, &new, &old);
-        let is_gone = |failure: &&Failure| is_only_in(failure, &old, &new);
+        let is_kill = |failure: &Failure| kills.contains(&failure.signature);
+        let is_added = |failure: &&Failure| !is_kill(failure) && is_only_in(failure, &new, &old);
+        let is_gone = |failure: &&Failure| !is_kill(failure) && is_only_in(failure, &old, &new);
         Ok(Difference {
             added: new.failures.iter().filter(is_added).cloned().collect(),
             gone: old.failures.iter().filter(is_gone).cloned().collect(),
@@ -228,7 +237,7 @@ mod tests {
     use super::*;
     use crate::results::ResultsWriter;
     use crate::rundir::Verdict;
-    use crate::testing::{Directory, counted_run, sweep_run};
+    use crate::testing::{Directory, counted_run, killed_run, sweep_run};
 
     fn results(first: u64, failures: [&str; 3]) -> Directory {
         let dir = Directory::new();
@@ -245,15 +254,24 @@ mod tests {
         Difference::between(old.path(), new.path()).unwrap()
     }
 
+    fn save(run: &SweepRun) -> Directory {
+        let dir = Directory::new();
+        let sweep = Sweep::new("sim sweep".into(), "abc", (0, 1), (0, 1));
+        let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap();
+        writer.add(run).unwrap();
+        dir
+    }
+
+    #[test]
+    fn killed_run_is_a_gap_and_not_a_difference() {
+        let valid = save(&sweep_run(0, Verdict::Valid));
+        let killed = save(&killed_run(0));
+        assert_eq!(between(&valid, &killed).exit_code(), 3);
+        assert_eq!(between(&killed, &valid).exit_code(), 3);
+    }
+
     #[test]
     fn counts_and_exemptions_are_compared_if_both_runs_have_counts() {
-        let save = |run: &SweepRun| {
-            let dir = Directory::new();
-            let sweep = Sweep::new("sim sweep".into(), "abc", (0, 1), (0, 1));
-            let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| Ok(())).unwrap();
-            writer.add(run).unwrap();
-            dir
-        };
         let run = counted_run(0, "A", 5, 1);
         let old = save(&run);
         let assert_differs = |new: SweepRun, names: &[&str]| {

@@ -17,6 +17,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
+use std::mem::take;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -270,6 +271,8 @@ struct Part {
     /// that has finished in another directory may have had a shorter limit, so it completes none.
     interrupted: BTreeSet<(u64, PathBuf)>,
     done: BTreeSet<(u64, Option<String>)>,
+    /// The runs that have no result. They are not `done`, so that a resumed sweep repeats them.
+    killed: Vec<SweepRun>,
     search: SearchTally,
     /// The failure of the control run, with the number of runs that have it too.
     like_control: Option<(Identity, usize)>,
@@ -305,6 +308,7 @@ impl Tally {
                 places: BTreeMap::new(),
                 interrupted: BTreeSet::new(),
                 done: BTreeSet::new(),
+                killed: Vec::new(),
                 search: SearchTally::default(),
                 like_control: None,
             });
@@ -374,8 +378,17 @@ impl Tally {
         }
     }
 
-    /// Adds a run. Duplicates are ignored.
+    /// Adds a run. Duplicates are ignored, and a run without a result counts only if no other run
+    /// of its seed has one.
     pub fn add(&mut self, part: usize, run: SweepRun) {
+        if run.outcome.has_no_result {
+            self.parts[part].killed.push(run);
+        } else {
+            self.count(part, run);
+        }
+    }
+
+    fn count(&mut self, part: usize, run: SweepRun) {
         let id = (run.number(), run.scenario.clone());
         if !self.parts[part].done.insert(id) {
             return;
@@ -450,6 +463,11 @@ impl Tally {
     }
 
     pub fn summary(mut self) -> SweepSummary {
+        for part in 0..self.parts.len() {
+            for run in take(&mut self.parts[part].killed) {
+                self.count(part, run);
+            }
+        }
         let mut s = self.summary;
         let runs = s.runs.max(1);
         s.coverage_permille = self
@@ -991,7 +1009,7 @@ mod tests {
     use crate::ci::{annotations, junit};
     use crate::results::ResultsWriter;
     use crate::rundir::Verdict;
-    use crate::testing::{Directory, sweep_run as run};
+    use crate::testing::{Directory, killed_run, sweep_run as run};
 
     fn stale(seed: u64) -> Verdict {
         Verdict::invalid("P5", vec![format!("session {seed} read old data").into()])
@@ -1018,6 +1036,19 @@ mod tests {
         assert_eq!(summary.failures.len(), 1);
         assert_eq!(summary.failures[0].seeds, [3, 5, 9]);
         assert_eq!(summary.failures[0].replay, "replay 3");
+    }
+
+    #[test]
+    fn killed_run_counts_only_if_its_seed_has_no_result() {
+        let runs = vec![
+            killed_run(1),
+            killed_run(1),
+            killed_run(2),
+            run(2, stale(2)),
+        ];
+        let summary = summary(runs);
+        assert_eq!(counts(&summary.verdicts), "invalid 1, unknown 1");
+        assert_eq!(summary.exit_code(), 1);
     }
 
     #[test]

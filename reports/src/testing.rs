@@ -92,6 +92,14 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
     }
 }
 
+/// A run that was killed from outside.
+pub fn killed_run(seed: u64) -> SweepRun {
+    let why = "killed".into();
+    let mut run = sweep_run(seed, Verdict::Unknown { why });
+    run.outcome.has_no_result = true;
+    run
+}
+
 /// A valid run with counts for one property, whose exemption is `Paused`.
 pub fn counted_run(seed: u64, property: &str, evaluated: u64, exempt: u64) -> SweepRun {
     let mut run = sweep_run(seed, Verdict::Valid);

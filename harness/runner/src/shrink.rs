@@ -102,7 +102,7 @@ pub struct Shrunk<S> {
 ///
 /// # Errors
 ///
-/// Fails if the run of the scenario is valid or vacuous.
+/// Fails if the run of the scenario is valid or vacuous, or has no result.
 pub fn shrink<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -111,6 +111,7 @@ pub fn shrink<S: System>(
     on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> anyhow::Result<Shrunk<S::Settings>> {
     let outcome = run_scenario(scenario);
+    outcome.require_result()?;
     let run = |scenario: &Scenario<S::Settings>| Some(run_scenario(scenario));
     shrink_by(system, scenario, &outcome, limit, run, on_progress, |it| {
         if let Some(violation_ns) = system.violation_ns(&outcome) {
@@ -409,6 +410,20 @@ mod tests {
             let shrunk = shrink(&TestSystem, &scenario, Limit::runs(60), run, |_| ()).unwrap();
             assert_eq!(shrunk.scenario.plan.len(), 2);
         }
+    }
+
+    #[test]
+    fn kill_from_outside_is_not_shrunk() {
+        let killed = |_: &Scenario<_>| Outcome {
+            verdict: Verdict::Unknown {
+                why: "killed".into(),
+            },
+            has_no_result: true,
+            ..Outcome::new(3)
+        };
+        let scenario = TestSystem.generate(3, 5000);
+        let error = shrink(&TestSystem, &scenario, Limit::runs(9), killed, |_| ()).unwrap_err();
+        assert_eq!(error.to_string(), "seed 3 is unknown: killed");
     }
 
     #[test]

@@ -476,7 +476,7 @@ fn run_one<S: System>(
         is_violation && !result.fails_like_control && options.stop_at_first;
     result.outcome = run.outcome.clone();
     result.inputs = run.inputs.clone();
-    if lock(results).tally.wants_directory(&result) {
+    if !result.outcome.has_no_result && lock(results).tally.wants_directory(&result) {
         let dir = rundir::choose_dir(system, &options.out, &dir_name, &scenario);
         match rundir::write(system, &dir, &scenario, &run) {
             Ok(()) => result.dir = Some(dir.display().to_string()),
@@ -536,8 +536,8 @@ pub(crate) fn first_keep(system: &impl System) -> Keep {
 }
 
 /// Repeats a run and records everything. If the fingerprint differs, that is reported instead of
-/// the original verdict, because the simulator must be deterministic. The result has the CPU time
-/// of both runs.
+/// the original verdict, because the simulator must be deterministic. Runs are compared only if
+/// both have finished. The result has the CPU time of both runs.
 pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, mut first: Run) -> Run {
     let is_unfinished =
         |run: &Run| !system.is_hermetic() && matches!(run.outcome.verdict, Verdict::Unknown { .. });
@@ -548,6 +548,9 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, mut fi
     if is_unfinished(&again) {
         first.outcome.add_cpu_time(&again.outcome);
         return first;
+    }
+    if first.outcome.fingerprint.is_empty() || again.outcome.fingerprint.is_empty() {
+        return choose_run(first, again);
     }
     again.outcome.add_cpu_time(&first.outcome);
     let was = &first.outcome.fingerprint;
@@ -567,6 +570,31 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, mut fi
         again.outcome.known = None;
     }
     again
+}
+
+/// Chooses between two runs of which at least one did not finish. A kill from outside thus hides no
+/// result, and a run that has exceeded a limit hides no violation.
+fn choose_run(mut first: Run, mut again: Run) -> Run {
+    let rank = |outcome: &Outcome| match outcome.verdict {
+        _ if outcome.has_no_result => 0,
+        Verdict::Valid => 1,
+        Verdict::Unknown { .. } | Verdict::Vacuous { .. } => 2,
+        Verdict::Invalid { .. } if outcome.fingerprint.is_empty() => 3,
+        Verdict::Invalid { .. } => 4,
+    };
+    if rank(&again.outcome) >= rank(&first.outcome) {
+        again.outcome.add_cpu_time(&first.outcome);
+        return again;
+    }
+    first.outcome.add_cpu_time(&again.outcome);
+    if first.history.is_empty() {
+        // Even an empty history has a header, without which a run directory is unreadable.
+        first.history = again.history;
+        let note = "the run has no recorded events, because its repetition did not finish; \
+                    run the seed again with --out";
+        first.outcome.notes.push(note.into());
+    }
+    first
 }
 
 /// Describes the real files that differ between two runs, or else those that only one has read.

@@ -214,7 +214,11 @@ pub struct Outcome {
     pub seed: u64,
     #[serde(flatten)]
     pub verdict: Verdict,
-    /// Hash of the trace, hexadecimal.
+    /// Whether the verdict is `unknown` only because the run was killed from outside. Such a run
+    /// says nothing about its scenario, and any other run of that scenario takes its place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_no_result: bool,
+    /// Hash of the trace, hexadecimal. Empty if the run did not finish.
     pub fingerprint: String,
     pub commits: u64,
     /// Inputs that the state machines of all servers processed.
@@ -322,6 +326,17 @@ impl Outcome {
         for (machine, ns) in &other.machine_cpu_ns {
             *self.machine_cpu_ns.entry(machine.clone()).or_default() += ns;
         }
+    }
+
+    /// Fails with the reason and the remedy if the run has no result.
+    pub fn require_result(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !self.has_no_result,
+            "seed {} is {}",
+            self.seed,
+            self.verdict
+        );
+        Ok(())
     }
 
     /// Returns whether the run is valid and has evaluated a property of its system.

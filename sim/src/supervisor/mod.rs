@@ -5,6 +5,9 @@
 //! worker stops just before that step, which gives a reproducible fingerprint and a complete run
 //! directory.
 //!
+//! A kill from outside, as when memory is short, says nothing about the run. The supervisor repeats
+//! the job once, and then reports that the run has no result.
+//!
 //! A worker is the same binary with the same arguments. Its standard input is a socket that carries
 //! one `Job` and then the `Report`s, as lines of JSON. Standard output stays free for custom
 //! clients.
@@ -16,8 +19,9 @@ use crate::run::unrecorded_run;
 use crate::scenario::Scenario;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::{Keep, Run};
+use gamekeeper_world::steps::ENDLESS_STEP;
 use serde::{Deserialize, Serialize};
-use signal_hook::consts::{SIGINT, SIGKILL, SIGTERM, SIGXCPU};
+use signal_hook::consts::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP};
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::OwnedFd;
@@ -36,6 +40,9 @@ pub const TERMINATION: &str = "Termination";
 
 /// The running binary, even if its file has since been rebuilt.
 const OWN_BINARY: &str = "/proc/self/exe";
+
+/// The signals with which the code of a run can end its own process. Any other comes from outside.
+const CRASH_SIGNALS: [i32; 6] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGTRAP];
 
 /// Starts workers, and turns their failures into verdicts.
 #[derive(Clone)]
@@ -95,7 +102,7 @@ impl Supervisor {
     /// Runs a scenario.
     ///
     /// # Errors
-    /// If no worker can finish, returns a run that has only a failing verdict.
+    /// If no worker can finish, returns a run that has only a verdict.
     pub fn run(&self, scenario: &Scenario, keep: Keep) -> Result<Supervised, Box<Run>> {
         let mut job = Job {
             scenario: scenario.clone(),
@@ -105,14 +112,24 @@ impl Supervisor {
             reports_steps: false,
         };
         let mut lost_cpu_ns = 0;
+        let mut was_killed = false;
+        let mut has_no_result = false;
         let unknown = |why| Verdict::Unknown { why };
         let invalid = |what: String| Verdict::invalid(TERMINATION, vec![what.into()]);
         let verdict = loop {
             let (report, status) = match self.execute(&job) {
                 Ok(ended) => ended,
-                Err(error) => break unknown(format!("cannot run a worker process: {error}")),
+                Err(_) if job.stop_at.is_some() => break invalid(ENDLESS_STEP.into()),
+                Err(error) => {
+                    has_no_result = true;
+                    break unknown(format!(
+                        "no result, because no worker process could be run: {error}"
+                    ));
+                }
             };
-            let is_killed = matches!(status.signal(), Some(SIGINT | SIGKILL | SIGTERM | SIGXCPU));
+            let is_killed = status
+                .signal()
+                .is_some_and(|signal| !CRASH_SIGNALS.contains(&signal));
             match report {
                 Some(Report::Finished {
                     outcome,
@@ -141,11 +158,19 @@ impl Supervisor {
                         Alarm::Memory => break unknown("the run needs too much memory".into()),
                     }
                 }
+                _ if is_killed && !was_killed => was_killed = true,
+                // An earlier worker has found the violation, and only its timeline is lost.
+                _ if is_killed && job.stop_at.is_some() => break invalid(ENDLESS_STEP.into()),
+                _ if is_killed => {
+                    has_no_result = true;
+                    break unknown(format!(
+                        "no result, because the worker process was killed twice from outside \
+                         ({status}); free some memory, and run the seed again or resume the sweep"
+                    ));
+                }
                 // A stack overflow or a failed allocation aborts the worker. Find out in which step.
                 None if !job.reports_steps => job.reports_steps = true,
-                Some(Report::Step(step)) if job.stop_at.is_none() && !is_killed => {
-                    job.stop_at = Some(step);
-                }
+                Some(Report::Step(step)) if job.stop_at.is_none() => job.stop_at = Some(step),
                 None | Some(Report::Step(_) | Report::Second(_)) => {
                     break unknown(format!("the worker process has ended with {status}"));
                 }
@@ -153,6 +178,7 @@ impl Supervisor {
         };
         let mut run = unrecorded_run(scenario, verdict);
         run.outcome.cpu_ns = lost_cpu_ns;
+        run.outcome.has_no_result = has_no_result;
         Err(Box::new(run))
     }
 

@@ -6,6 +6,7 @@
 mod cli;
 mod determinism;
 mod forbidden_words;
+mod killed_workers;
 mod layers;
 mod negative_scenarios;
 mod own_clients;

@@ -89,7 +89,7 @@ pub struct Found {
 ///
 /// # Errors
 ///
-/// Fails if the run has no violation, or if a file of the system changes during the search.
+/// Fails if the run has no violation or no result, or if a file of the system changes during the search.
 pub fn amplify<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -98,6 +98,7 @@ pub fn amplify<S: System>(
 ) -> anyhow::Result<Amplified> {
     let recorded = recorded.map(signature_of).transpose()?;
     let first = system.run(scenario, Keep::Outcome).outcome;
+    first.require_result()?;
     let signature = recorded.map_or_else(|| signature_of(&first), Ok)?;
     let reproduced = first
         .identity()

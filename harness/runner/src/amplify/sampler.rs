@@ -161,7 +161,7 @@ impl<'a, S: System> Sampler<'a, S> {
         self.execute(scenario)
     }
 
-    /// Runs a scenario, unless the stage has ended.
+    /// Runs a scenario, unless the stage has ended. Returns `None` for a run without a result too.
     fn execute(&self, scenario: &Scenario<S::Settings>) -> Option<Outcome> {
         let run = self
             .has_time()
@@ -178,8 +178,8 @@ impl<'a, S: System> Sampler<'a, S> {
                 usage.changed_input = Some(name);
             }
         }
-        // The signal may have reached the processes of the run.
-        (!self.is_interrupted()).then_some(run.outcome)
+        // The signal of an interruption may have reached the processes of the run.
+        (!self.is_interrupted() && !run.outcome.has_no_result).then_some(run.outcome)
     }
 
     /// Runs each file with a seed that no other run has had. Returns the samples by the index of

@@ -851,7 +851,7 @@ pub fn report_batch(
     let kept = summary
         .failures
         .iter()
-        .find(|failure| !failure.known)
+        .find(|failure| !failure.known && !failure.kept.is_empty())
         .map(|failure| failure.kept.iter());
     let faults = |dir: &&String| {
         let outcome = RunDir::open(Path::new(dir)).and_then(|dir| dir.outcome());
@@ -906,6 +906,10 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> anyh
     let path = quoted(&dir.display().to_string());
     let again = format!("{} replay {path}", system.replay_command());
     out!("{}", run.outcome.print(&again, build_info::commit()));
+    if run.outcome.has_no_result || recorded.outcome.has_no_result {
+        outln!("result     the fingerprints were not compared, because one run was killed");
+        return Ok(run.outcome.verdict.exit_code());
+    }
     let mut changed = rundir::changed_inputs(dir, &run);
     changed.extend(system.other_changes(dir));
     for path in &changed {
@@ -1095,6 +1099,8 @@ fn shrink_to<S: System>(
     outln!("shrunk to  {}", out.display());
     outln!("{}", commit_line(build_info::commit()));
     let run = progress::show(system, || system.run(&shrunk.scenario, Keep::Everything));
+    let unrecorded = || format!("cannot record the run of {}", out.display());
+    run.outcome.require_result().with_context(unrecorded)?;
     let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
     rundir::write(system, &dir, &shrunk.scenario, &run)?;
     // Amplifying starts from the original run, so that it can restore what shrinking has removed.
