@@ -40,6 +40,7 @@ pub trait Interpreter {
             sync_method: |_| None,
             client_properties: &[],
             liveness_properties: &[],
+            storage_properties: &[],
         }
     }
 }
@@ -68,6 +69,8 @@ pub struct Vocabulary {
     pub client_properties: &'static [&'static str],
     /// The properties whose violations concern a stuck server, although they cite no stall.
     pub liveness_properties: &'static [&'static str],
+    /// The properties whose violations concern the files of a server.
+    pub storage_properties: &'static [&'static str],
 }
 
 /// A part of the system's state.

@@ -143,6 +143,7 @@ impl Interpreter for Records {
             },
             sync_method: |text| (text == "Snapshot").then_some("SNAP"),
             liveness_properties: &["Progress"],
+            storage_properties: &["Files"],
             ..Generic.vocabulary()
         }
     }

@@ -584,6 +584,7 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     }
     chosen.extend(causes::last_changes(run, all, &servers));
     chosen.extend(causes::last_events_of_stuck_servers(run, all, &servers));
+    chosen.extend(causes::last_file_changes(run, all, &servers));
     chosen.extend(causes::faults_of_named_files(run, all, &chosen));
     chosen.extend(causes::whole_faults(all, &chosen));
     chosen.into_iter().collect()
@@ -902,6 +903,35 @@ mod tests {
         assert!(
             text.contains("loses power") && text.contains("of file"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn storage_violation_is_shown_with_the_last_deletions_of_each_sort_of_file() {
+        let dir = Directory::new();
+        let note = |time: usize, server: u16, rest: &str| {
+            format!(r#"{{"time":{time},"server":{server},"process":1,"event":"note",{rest}}}"#)
+                + "\n"
+        };
+        let deletion = |time, server, file: &str| {
+            let rest = format!(r#""text":"delete {file}","kind":"routine","topic":"file-change""#);
+            note(time, server, &rest)
+        };
+        let mut events = deletion(1, 2, "snap.1") + &deletion(2, 3, "snap.2");
+        events.extend((3..9).map(|n| deletion(n, 2, &format!("log.{n}"))));
+        events.extend((10..50).map(|n| note(n, 2, &format!(r#""text":"waits {n}""#))));
+        dir.put("events.jsonl", &events);
+        let source = Source::of_host("s2").unwrap();
+        dir.set_evidence(vec![Evidence::at(100, source, "cannot start")]);
+        assert!(!timeline(&dir).contains("delete"));
+        dir.replace("outcome.json", "Protocol", "Files");
+        let text = timeline(&dir);
+        let files = text
+            .lines()
+            .filter_map(|line| Some(line.split_once("delete ")?.1));
+        assert_eq!(
+            Vec::from_iter(files),
+            ["snap.1", "log.4", "log.5", "log.6", "log.7", "log.8"]
         );
     }
 

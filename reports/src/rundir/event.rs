@@ -110,6 +110,8 @@ pub enum Topic {
     Activation,
     /// A disk operation has failed.
     DiskError,
+    /// A server has deleted or renamed a file.
+    FileChange,
     /// A server has warned the operator, or has halted.
     Problem,
     #[default]

@@ -14,6 +14,8 @@ const CHANGES_MAX: usize = 20;
 /// The number of different events of each sort that are shown if the verdict names one stuck server.
 /// If any of several may be stuck, each gets one.
 const LAST_EVENTS: usize = 2;
+/// The number of a server's last deletions and renames that are shown, whatever their files.
+const LAST_FILE_CHANGES: usize = 5;
 
 /// Returns the last changes of the state that the verdict names. `cited` are the servers that
 /// it cites.
@@ -56,6 +58,37 @@ pub(super) fn last_changes(run: &Run, all: &[TimelineEntry], cited: &BTreeSet<u1
     turns.sort_by_key(|(turn, _)| *turn);
     turns.truncate(CHANGES_MAX);
     turns.into_iter().map(|(_, index)| index).collect()
+}
+
+/// For a storage violation, returns the last deletions and renames of the `cited` servers.
+pub(super) fn last_file_changes(
+    run: &Run,
+    all: &[TimelineEntry],
+    cited: &BTreeSet<u16>,
+) -> Vec<usize> {
+    if !run
+        .vocabulary
+        .storage_properties
+        .contains(&property_of(run))
+    {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for server in cited {
+        let changes = all.iter().enumerate().rev().filter(|(_, entry)| {
+            entry.topic == Topic::FileChange && entry.who == Actor::Server(*server)
+        });
+        let mut sorts = BTreeSet::new();
+        for (age, (index, entry)) in changes.enumerate() {
+            // The text up to the first dot has the operation and the sort of file. The last change
+            // of each sort is shown, or the log segments of a purge would displace its snapshot.
+            let is_last_of_sort = sorts.insert(entry.text.split('.').next());
+            if age < LAST_FILE_CHANGES || is_last_of_sort {
+                found.push(index);
+            }
+        }
+    }
+    found
 }
 
 /// For a liveness failure, returns the last errors, messages and other rare events of the servers that

@@ -7,8 +7,9 @@ use crate::model::observation::{Fact, Observation};
 use crate::setup::exemption::Exemption;
 use gamekeeper_checker::history::{History, TxnKind};
 use gamekeeper_core::base::event::{Payload, Role};
-use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
+use gamekeeper_core::base::{DiskDone, DiskOp, DiskToken, DiskValue, Epoch, Event, ServerId, Zxid};
 use gamekeeper_core::replication::zab::message::Message;
+use gamekeeper_core::server::Input;
 use gamekeeper_core::txn::Txn;
 
 #[test]
@@ -104,4 +105,34 @@ fn log_has_only_the_first_delivery_of_each_zxid() {
     assert!(history.has_complete_log());
     assert_eq!(history.txns.len(), 1);
     assert_eq!(history.txns[0].kind, TxnKind::Rejected);
+}
+
+#[test]
+fn deletions_and_renames_are_recorded_even_if_a_crash_interrupts_them() {
+    let mut script = Script::new(Vec::new(), |_| ());
+    let done = Input::Disk(DiskDone {
+        token: DiskToken(1),
+        result: Ok(DiskValue::Done),
+    });
+    let rename = DiskOp::Rename {
+        from: "a".into(),
+        to: "b".into(),
+    };
+    for op in [rename, DiskOp::SyncDir] {
+        script.emit(1, &[disk_op(op)]);
+        script.step(1, done.clone(), &[]);
+    }
+    script.emit(1, &[disk_op(DiskOp::Delete { file: "b".into() })]);
+    script.recover(1, |_| ());
+    let log = script.take_event_log();
+    let operations = log
+        .lines()
+        .filter_map(|line| Some(line.split_once(r#""operation":"#)?.1));
+    assert_eq!(
+        Vec::from_iter(operations),
+        [
+            r#""rename a to b","has_completed":true}"#,
+            r#""delete b","has_completed":false}"#
+        ]
+    );
 }

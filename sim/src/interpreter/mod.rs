@@ -105,6 +105,27 @@ impl Interpreter for Gamekeeper {
                 "StableRoles",
                 "TimelyExpiry",
             ],
+            storage_properties: &[
+                "AckedLogIsDurable",
+                "BoundedDisk",
+                "BoundedLog",
+                "CommittedIsKept",
+                "DiskReserve",
+                "DurableAck",
+                "EpochHasHistory",
+                "EpochIsDurable",
+                "ExplainedCorruption",
+                "ExplainedHalt",
+                "FailedSyncHalts",
+                "FilesComplete",
+                "FreesSpace",
+                "GaplessSegment",
+                "LastCopyIsKept",
+                "LogIsFirst",
+                "MonotonicEpochs",
+                "RepairNeedsQuorum",
+                "SnapshotContent",
+            ],
         }
     }
 }

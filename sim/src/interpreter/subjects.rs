@@ -91,6 +91,9 @@ pub fn changed_by(text: &str) -> Vec<Subject<'_>> {
     if text.starts_with("expires session ") {
         return names_in(text).map(Subject::Shared).collect();
     }
+    if text.starts_with("disk: delete ") || text.starts_with("disk: rename ") {
+        return files_in(text).collect();
+    }
     if text.starts_with("fault: ") || text.starts_with("loses ") {
         let mut subjects = Vec::from_iter(files_in(text));
         let is_wholesale = text.contains("is wiped") || text.contains("volume is missing");
@@ -148,6 +151,10 @@ mod tests {
             since: zxid,
             majorities: Vec::new(),
         };
+        let deletion = Event::FileChanged {
+            operation: "delete snap.01.02".into(),
+            has_completed: true,
+        };
         for (event, verdict) in [
             (Event::Logged { zxid }, "its log ends"),
             (Event::Truncated { zxid }, "its log ends"),
@@ -159,6 +166,7 @@ mod tests {
                 Event::SessionExpiring { session: 17 },
                 "serves session 0x11",
             ),
+            (deletion, "cannot read snap.01.02"),
             (members, "the voters are [1]"),
         ] {
             let rundir::Event::Note(note) = event.translate() else {

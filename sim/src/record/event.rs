@@ -112,6 +112,13 @@ pub enum Event {
         operation: String,
         error: String,
     },
+    /// A file was deleted or renamed.
+    FileChanged {
+        operation: String,
+        /// False if the process or the run ended first. The event then has the time of the
+        /// submission, and the operation may or may not have taken effect.
+        has_completed: bool,
+    },
     /// An event of an unknown kind. Servers may add new kinds without a change of the layout
     /// version.
     #[serde(other)]
@@ -190,6 +197,18 @@ impl Event {
             Event::Problem { problem } => failure(Topic::Problem, format!("warns: {problem}")),
             Event::DiskFailed { operation, error } => {
                 failure(Topic::DiskError, format!("disk: {operation}: {error}"))
+            }
+            Event::FileChanged {
+                operation,
+                has_completed,
+            } => {
+                let remark = if has_completed {
+                    ""
+                } else {
+                    " (submitted, with an unknown result)"
+                };
+                let statement = Statement::new(Routine, format!("disk: {operation}{remark}"));
+                rundir::Event::Note(statement.about(Topic::FileChange))
             }
         }
     }

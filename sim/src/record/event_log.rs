@@ -1,7 +1,8 @@
-//! Writes `events.jsonl`: the servers' events, their messages and their failed disk operations.
+//! Writes `events.jsonl`: the servers' events, their messages, their deletions and renames, and
+//! their failed disk operations.
 //!
-//! A message is one line, with its send and arrival times. Heartbeats, snapshot chunks and
-//! successful disk operations are omitted.
+//! A message is one line, with its send and arrival times. Heartbeats and snapshot chunks are
+//! omitted.
 
 use super::event::{self as stored, MessageClass, PeerMessage};
 use crate::model::cluster::ClusterModel;
@@ -28,13 +29,20 @@ pub struct EventLog {
     lines: Vec<u8>,
     /// Messages in flight between servers with their send times, by sender and receiver.
     in_flight: BTreeMap<(ServerId, ServerId), Vec<(u64, Bytes)>>,
-    /// Descriptions of the disk operations in flight.
-    disk: BTreeMap<(ServerId, DiskToken), String>,
+    /// The disk operations in flight.
+    disk: BTreeMap<(ServerId, DiskToken), Submitted>,
     /// The session for which each connection has forwarded a request. A leader's reply names only the
     /// connection, but a timeline finds it by the session, even if that is never granted.
     sessions: BTreeMap<(ServerId, ConnId), SessionId>,
     /// A message shows its sender's incarnation only if that differs from this one.
     first_incarnations: BTreeMap<ServerId, Incarnation>,
+}
+
+struct Submitted {
+    by: EventSource,
+    operation: String,
+    /// True for a deletion or a rename.
+    is_file_change: bool,
 }
 
 impl EventLog {
@@ -48,6 +56,7 @@ impl EventLog {
 
     /// Returns the content of the file, with the messages that never arrived at the end.
     pub fn finish(mut self, model: &ClusterModel) -> Vec<u8> {
+        self.end_disk_operations(|_| true);
         for ((from, to), messages) in take(&mut self.in_flight) {
             for (sent_ns, bytes) in messages {
                 let message = recorded_message(&LinkMessage::new(&bytes)).unwrap_or_default();
@@ -58,6 +67,23 @@ impl EventLog {
             }
         }
         self.lines
+    }
+
+    /// Records the deletions and renames whose completion some servers will never see. One that a
+    /// crash has interrupted is a likely cause of a missing file.
+    fn end_disk_operations(&mut self, has_ended: impl Fn(ServerId) -> bool) {
+        let ended = self
+            .disk
+            .extract_if(.., |(server, _), _| has_ended(*server));
+        for (_, submitted) in Vec::from_iter(ended) {
+            if submitted.is_file_change {
+                let event = stored::Event::FileChanged {
+                    operation: submitted.operation,
+                    has_completed: false,
+                };
+                self.write(submitted.by, event);
+            }
+        }
     }
 
     /// Returns the line that a fact about one process completes, if any.
@@ -92,24 +118,34 @@ impl EventLog {
                 return self.receive(seen.by(), links.get(link)?.peer, message);
             }
             Fact::Output(_, Output::Disk(request)) => {
-                self.disk
-                    .insert((server, request.token), operation(&request.op));
+                let submitted = Submitted {
+                    by: seen.by(),
+                    operation: operation(&request.op),
+                    is_file_change: matches!(
+                        request.op,
+                        DiskOp::Delete { .. } | DiskOp::Rename { .. }
+                    ),
+                };
+                self.disk.insert((server, request.token), submitted);
             }
             Fact::Input(Input::Disk(done)) => {
-                let operation = self.disk.remove(&(server, done.token))?;
-                // Ignore `NotFound`, because servers also look for optional files.
-                let error = done
-                    .result
-                    .as_ref()
-                    .err()
-                    .filter(|error| **error != DiskError::NotFound)?;
-                return Some(stored::Event::DiskFailed {
-                    operation,
-                    error: error.to_string(),
-                });
+                let submitted = self.disk.remove(&(server, done.token))?;
+                let operation = submitted.operation;
+                return match &done.result {
+                    Ok(_) if submitted.is_file_change => Some(stored::Event::FileChanged {
+                        operation,
+                        has_completed: true,
+                    }),
+                    // Ignore `NotFound`, because servers also look for optional files.
+                    Ok(_) | Err(DiskError::NotFound) => None,
+                    Err(error) => Some(stored::Event::DiskFailed {
+                        operation,
+                        error: error.to_string(),
+                    }),
+                };
             }
             Fact::Started(_) => {
-                self.disk.retain(|(owner, _), _| *owner != server);
+                self.end_disk_operations(|owner| owner == server);
                 self.sessions.retain(|(owner, _), _| *owner != server);
             }
             _ => {}

@@ -11,6 +11,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::{BeforeStep, Fact, Observation, SocketId, Step, Tick};
 use crate::model::source::EventSource;
 use crate::model::views::{PoolView, ProcessSetup};
+use crate::record::event_log::EventLog;
 use crate::record::tally::Tally;
 use crate::scenario::{self, Scenario, Timing, Workload, meets_conditions};
 use crate::setup::config::{client_ip, host_config, server_config, server_ip};
@@ -81,7 +82,7 @@ impl Script {
         let deployment = Deployment::new(cluster, scenario.settings.operator.clone());
         let model = ClusterModel::new(scenario.into(), deployment);
         let mut script = Script {
-            pipeline: Pipeline::new(model, Tally::default(), None, checks),
+            pipeline: Pipeline::new(model, Tally::default(), Some(EventLog::default()), checks),
             nodes: BTreeMap::new(),
             now_ns: 0,
             last_conn: 0,
@@ -479,6 +480,11 @@ impl Script {
     ) {
         let input = self.read(id, conn, request.frame(xid));
         self.step(id, input, outputs);
+    }
+
+    /// Ends `events.jsonl`, and returns its content.
+    pub fn take_event_log(&mut self) -> String {
+        String::from_utf8(self.pipeline.take_event_log().unwrap()).unwrap()
     }
 
     pub fn violation(&self) -> Option<&Violation> {
