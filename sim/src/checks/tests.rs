@@ -8,6 +8,7 @@ use crate::setup::exemption::Exemption;
 use gamekeeper_checker::history::{History, TxnKind};
 use gamekeeper_core::base::event::{Payload, Role};
 use gamekeeper_core::base::{DiskDone, DiskOp, DiskToken, DiskValue, Epoch, Event, ServerId, Zxid};
+use gamekeeper_core::members::MemberEntry;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::server::Input;
 use gamekeeper_core::txn::Txn;
@@ -135,4 +136,24 @@ fn deletions_and_renames_are_recorded_even_if_a_crash_interrupts_them() {
             r#""delete b","has_completed":false}"#
         ]
     );
+}
+
+#[test]
+fn configuration_has_one_form_which_marks_a_voter_that_is_not_admitted() {
+    let mut proposed = configuration(z(1, 1), &[1, 3]);
+    for (id, observes) in [(2, false), (4, true)] {
+        let member = MemberEntry {
+            observes,
+            ..MemberEntry::default()
+        };
+        proposed.members.insert(ServerId(id), member);
+    }
+    let mut script = Script::new(Vec::new(), |_| ());
+    script.event(1, Event::Configuration(proposed.clone().into()));
+    script.link(1, 2);
+    let proposal = entry(z(1, 1), SESSION, &Txn::Configuration(proposed.into()));
+    script.send(1, 2, &Message::Propose(vec![proposal]));
+    let log = script.take_event_log();
+    let form = "voters=[1,2 (not admitted),3] observers=[4]";
+    assert_eq!(log.matches(form).count(), 2, "{log}");
 }

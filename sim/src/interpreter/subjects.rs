@@ -149,7 +149,7 @@ mod tests {
         let zxid = Zxid(7);
         let members = Event::Members {
             since: zxid,
-            majorities: Vec::new(),
+            members: String::new(),
         };
         let deletion = Event::FileChanged {
             operation: "delete snap.01.02".into(),

@@ -4,9 +4,10 @@
 //! those when deciding how many servers may fail.
 
 use gamekeeper_core::base::{Epoch, ServerId, Zxid};
-use gamekeeper_core::members::{Configuration, MemberEntries};
+use gamekeeper_core::members::{Configuration, MemberEntries, id_list};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::iter::zip;
 
 /// A server id and the incarnation of its data directory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,6 +22,9 @@ pub struct PublishedConfiguration {
     /// The voters; in a joint configuration the outgoing and the incoming ones.
     pub voter_sets: Vec<BTreeSet<Replica>>,
     pub observers: BTreeSet<ServerId>,
+    /// For each set of voters, the requested ones that are not admitted yet. They do not vote, and
+    /// are published as observers.
+    unadmitted: Vec<BTreeSet<ServerId>>,
 }
 
 impl PublishedConfiguration {
@@ -28,6 +32,7 @@ impl PublishedConfiguration {
         let mut configuration = PublishedConfiguration {
             voter_sets: Vec::new(),
             observers: BTreeSet::new(),
+            unadmitted: Vec::new(),
         };
         for members in reported.outgoing.iter().chain([&reported.members]) {
             let text = published(reported, members);
@@ -43,6 +48,9 @@ impl PublishedConfiguration {
             };
             configuration.voter_sets.push(voters);
             configuration.observers = with_role(&text, ":observer").collect();
+            let mut unadmitted = configuration.observers.clone();
+            unadmitted.retain(|server| !members[server].observes);
+            configuration.unadmitted.push(unadmitted);
         }
         configuration
     }
@@ -85,6 +93,12 @@ impl fmt::Display for Replica {
     }
 }
 
+impl fmt::Display for PublishedConfiguration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&ReplicaNames::new(&BTreeSet::new(), [self]).describe(self))
+    }
+}
+
 /// Formats the replicas of one verdict, with an incarnation only where a server has several.
 pub struct ReplicaNames(BTreeSet<Replica>);
 
@@ -101,27 +115,47 @@ impl ReplicaNames {
         ReplicaNames(all)
     }
 
-    /// Formats replicas as `[1, 2/77ab]`.
-    pub fn list(&self, replicas: &BTreeSet<Replica>) -> String {
-        let name = |replica: &Replica| {
-            let is_namesake = |other: &Replica| other.server == replica.server && other != replica;
-            if self.0.iter().any(is_namesake) {
-                replica.to_string()
-            } else {
-                replica.server.to_string()
-            }
-        };
-        format!("[{}]", Vec::from_iter(replicas.iter().map(name)).join(", "))
+    fn name(&self, replica: &Replica) -> String {
+        let is_namesake = |other: &Replica| other.server == replica.server && other != replica;
+        if self.0.iter().any(is_namesake) {
+            replica.to_string()
+        } else {
+            replica.server.to_string()
+        }
     }
 
-    pub fn list_voters(&self, configuration: &PublishedConfiguration) -> String {
-        Vec::from_iter(
-            configuration
-                .voter_sets
-                .iter()
-                .map(|voters| self.list(voters)),
-        )
-        .join(" and ")
+    /// Formats replicas as `[1,2/77ab]`.
+    pub fn list(&self, replicas: &BTreeSet<Replica>) -> String {
+        let names = replicas.iter().map(|replica| self.name(replica));
+        format!("[{}]", Vec::from_iter(names).join(","))
+    }
+
+    /// Formats a configuration as the server's log does: `voters=[1,2 (not admitted)] observers=[3]`.
+    /// A joint configuration has the outgoing and the incoming voters.
+    pub fn describe(&self, configuration: &PublishedConfiguration) -> String {
+        let mut lists = Vec::new();
+        let mut observers = configuration.observers.clone();
+        for (voters, unadmitted) in zip(&configuration.voter_sets, &configuration.unadmitted) {
+            let mut names = BTreeMap::new();
+            names.extend(voters.iter().map(|voter| (voter.server, self.name(voter))));
+            names.extend(
+                unadmitted
+                    .iter()
+                    .map(|id| (*id, format!("{id} (not admitted)"))),
+            );
+            lists.push(format!(
+                "[{}]",
+                Vec::from_iter(names.into_values()).join(",")
+            ));
+        }
+        if let Some(unadmitted) = configuration.unadmitted.last() {
+            observers.retain(|id| !unadmitted.contains(id));
+        }
+        let mut text = format!("voters={}", lists.join(" and "));
+        if !observers.is_empty() {
+            text += &format!(" observers={}", id_list(&observers));
+        }
+        text
     }
 }
 

@@ -1,5 +1,6 @@
 //! Describes the messages between servers, for timelines and for liveness reports.
 
+use super::configuration::PublishedConfiguration;
 use super::messages::{LinkMessage, ServiceMessage};
 use bytes::Bytes;
 use gamekeeper_core::base::Zxid;
@@ -167,7 +168,8 @@ fn describe_txn(txn: &Txn) -> String {
             } else {
                 "final"
             };
-            format!("{kind} configuration with {}", configuration.roles())
+            let published = PublishedConfiguration::of(configuration);
+            format!("{kind} configuration with {published}")
         }
         Txn::Check { path, .. } => format!("check {path}"),
         Txn::Multi(parts) => {

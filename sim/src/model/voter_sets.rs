@@ -46,18 +46,8 @@ impl Voters<'_> {
 
     /// One line for each configuration that may be in force.
     pub fn describe_configurations(&self) -> impl Iterator<Item = String> {
-        self.in_force().map(|configuration| {
-            let name = |voter: &Replica| match voter.incarnation {
-                Some(_) => voter.server.0.to_string(),
-                None => format!("{} (not admitted)", voter.server.0),
-            };
-            let list = |voters: &BTreeSet<Replica>| {
-                format!("[{}]", Vec::from_iter(voters.iter().map(name)).join(", "))
-            };
-            let voters = Vec::from_iter(configuration.voter_sets.iter().map(list)).join(" and ");
-            let observers = Vec::from_iter(configuration.observers.iter().map(|id| id.0));
-            format!("configuration: voters {voters}, observers {observers:?}")
-        })
+        self.in_force()
+            .map(|configuration| format!("configuration: {configuration}"))
     }
 
     /// True if every configuration that may be in force lists this server.

@@ -26,11 +26,10 @@ pub enum Event {
     EpochCurrent {
         epoch: u32,
     },
-    /// The latest configuration in the log has changed. A quorum needs a majority of each of these
-    /// voter lists.
+    /// The latest configuration in the log has changed.
     Members {
         since: Zxid,
-        majorities: Vec<Vec<u16>>,
+        members: String,
     },
     /// A quorum follows this leader.
     Established {
@@ -175,10 +174,8 @@ impl Event {
             Event::EpochCurrent { epoch } => {
                 note(Routine, format!("persists current epoch {epoch}"))
             }
-            Event::Members { since, majorities } => {
-                let sets: Vec<String> = majorities.iter().map(|ids| format!("{ids:?}")).collect();
-                let voters = sets.join(" and ");
-                let text = format!("uses the configuration from zxid {since}, voters {voters}");
+            Event::Members { since, members } => {
+                let text = format!("uses the configuration from zxid {since}, {members}");
                 note(Routine, text)
             }
             Event::Proposed { zxid, .. } => note(Repetition, format!("proposes {zxid}")),

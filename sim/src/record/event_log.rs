@@ -312,17 +312,10 @@ fn recorded(event: &Event) -> Option<stored::Event> {
         }),
         Event::EpochAccepted(epoch) => stored::Event::EpochAccepted { epoch: epoch.0 },
         Event::EpochCurrent(epoch) => stored::Event::EpochCurrent { epoch: epoch.0 },
-        Event::Configuration(last) => {
-            let configuration = PublishedConfiguration::of(last);
-            let ids = configuration
-                .voter_sets
-                .iter()
-                .map(|voters| voters.iter().map(|replica| replica.server.0).collect());
-            stored::Event::Members {
-                since: id(&last.zxid),
-                majorities: ids.collect(),
-            }
-        }
+        Event::Configuration(last) => stored::Event::Members {
+            since: id(&last.zxid),
+            members: PublishedConfiguration::of(last).to_string(),
+        },
         Event::Established {
             epoch,
             history_last,

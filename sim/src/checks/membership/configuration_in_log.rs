@@ -32,8 +32,8 @@ impl Check for ConfigurationInLog {
         {
             findings.require(Invariant::ConfigurationInLog, logged == used, || {
                 let names = ReplicaNames::new(&BTreeSet::new(), [used, logged]);
-                let used = names.list_voters(used);
-                let logged = names.list_voters(logged);
+                let used = names.describe(used);
+                let logged = names.describe(logged);
                 evidence![
                     seen => "uses the configuration {used}",
                     "the last configuration in its log is {logged}, at zxid {at}",

@@ -65,10 +65,10 @@ impl Check for JointConsensus {
         };
         let found = reason.map(|reason| {
             let names = ReplicaNames::new(&BTreeSet::new(), [&next, last]);
-            let next = names.list_voters(&next);
-            let last = names.list_voters(last);
+            let next = names.describe(&next);
+            let last = names.describe(last);
             evidence![
-                seen => "proposes the voters {next} at zxid {zxid}",
+                seen => "proposes the configuration {next} at zxid {zxid}",
                 "the last configuration in its log is {last}, at zxid {last_at}, and {reason}",
             ]
         });

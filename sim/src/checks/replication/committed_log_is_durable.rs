@@ -45,7 +45,7 @@ impl Check for CommittedLogIsDurable {
             let holders = replicas.durable.keys().copied().filter(holds).collect();
             let names = ReplicaNames::new(&holders, candidates());
             for configuration in candidates() {
-                records.push(format!("the voters are {}", names.list_voters(configuration)).into());
+                records.push(format!("configuration: {}", names.describe(configuration)).into());
             }
             records.push(format!("it was acknowledged by {}", names.list(&holders)).into());
             records

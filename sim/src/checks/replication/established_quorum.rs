@@ -38,11 +38,11 @@ impl Check for EstablishedQuorum {
             findings.require(Invariant::EstablishedQuorum, is_quorum, || {
                 let holders = replicas.current.keys().copied().filter(holds).collect();
                 let names = ReplicaNames::new(&holders, [configuration]);
-                let voters = names.list_voters(configuration);
+                let voters = names.describe(configuration);
                 let holders = names.list(&holders);
                 evidence![
                     seen => "was established as leader of epoch {epoch} without a quorum",
-                    "the voters are {voters}",
+                    "configuration: {voters}",
                     "the epoch is stored by {holders}",
                 ]
             });

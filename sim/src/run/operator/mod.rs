@@ -16,11 +16,12 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
 use crate::scenario::{Action, PlannedAction, election_ms_max};
-use crate::setup::deployment::{Deployment, Line, Replacement, ServerFile};
+use crate::setup::deployment::{Deployment, Line, Replacement, Roster, ServerFile};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use crate::setup::reconfig::Change;
 use copy::RestoredCopy;
 use gamekeeper_core::base::{FeatureLevel, ServerId};
+use gamekeeper_core::members::Roles;
 use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
@@ -184,15 +185,12 @@ impl Operator {
 
     /// What the operator is doing, for a report.
     pub fn describe(&self) -> String {
-        let desired = self.model().deployment().desired.clone();
-        let voters = desired.voter_ids();
-        let observers = Vec::from_iter(desired.observers.iter().map(|id| id.0));
+        let Roster { voters, observers } = self.model().deployment().desired.clone();
+        let desired = Roles { voters, observers };
         match self.steps.front() {
-            Some(Step::AwaitMembership) => {
-                format!("waits for voters {voters:?} and observers {observers:?}")
-            }
+            Some(Step::AwaitMembership) => format!("waits for {desired}"),
             Some(Step::AwaitClient) => {
-                format!("waits for its requests to complete (desired voters: {voters:?})")
+                format!("waits for its requests to complete (desired: {desired})")
             }
             Some(Step::AwaitProbe(Replacement { server, probe })) => {
                 format!("waits for server {server} to pass the probe `{probe}`")
