@@ -152,7 +152,7 @@ impl ClusterModel {
     fn replace_disk(&mut self, server: ServerId) {
         self.exemptions
             .grant_any(self.deployment.disk_replaced(server));
-        self.servers[server].has_served = false;
+        self.servers[server].replace_disk();
         // Without `server.N` lines an empty server cannot know its ensemble, a documented limit.
         if self.deployment.files[&server].lines.is_empty() {
             self.ensembles

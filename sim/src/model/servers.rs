@@ -29,7 +29,7 @@ pub struct ServerModel {
     pub has_served: bool,
     /// The number of snapshots received from leaders.
     pub snapshots_installed: u64,
-    /// The reason for the latest halt, if the server has not served clients since.
+    /// The reason for the latest halt, if the server has not served clients since, and has the same disk.
     halted: Option<String>,
 }
 
@@ -175,6 +175,12 @@ impl ServerModel {
             Role::Leading { epoch } => Some(epoch),
             _ => None,
         }
+    }
+
+    /// Forgets what concerns only the disk that has been replaced.
+    pub(super) fn replace_disk(&mut self) {
+        self.has_served = false;
+        self.halted = None;
     }
 
     /// Describes the server as a line of a report.

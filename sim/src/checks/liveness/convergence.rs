@@ -44,6 +44,8 @@ impl Check for Convergence {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::base::event::HaltKind;
+    use gamekeeper_core::base::{Event, ServerId};
 
     #[test]
     fn run_without_a_timeout_has_converged() {
@@ -63,5 +65,32 @@ mod tests {
         assert_eq!(script.violation(), None);
         script.report(Fact::HistoryAccepted);
         script.assert_violates(Invariant::Convergence);
+    }
+
+    #[test]
+    fn halt_of_a_server_that_has_since_been_wiped_is_omitted() {
+        let mut script = Script::checking(Invariant::Convergence);
+        for id in [1, 2] {
+            let kind = HaltKind::Disk;
+            let reason = format!("disk {id} has failed");
+            script.event(id, Event::Halted { kind, reason });
+        }
+        script.report(Fact::DiskReplaced(ServerId(1)));
+        script.report(Fact::TimedOut {
+            what: "no write has committed",
+            since_ns: 0,
+            outstanding: &[],
+        });
+        script.report(Fact::HistoryAccepted);
+        script.assert_cites("disk 2 has failed");
+        let records = &script.violation().unwrap().grounds.records;
+        assert!(records.iter().all(|record| !record.text.contains("disk 1")));
+        assert_eq!(
+            records
+                .iter()
+                .filter(|record| record.cause.is_some())
+                .count(),
+            1
+        );
     }
 }
