@@ -9,6 +9,8 @@ The requests in PRODUCTS multiply sizes that a client chooses. For those, a late
 time that the server spends during it, which other load on the machine hardly changes. It must be under
 200 ms, and there must be no election.
 
+These limits are for the CPU of REFERENCE_MS. On a slower one, all of them grow by one factor: see `slowdown`.
+
 WAITS_SECONDS (10) is the duration of each case.
 """
 
@@ -21,6 +23,7 @@ import pathlib
 import queue
 import random
 import selectors
+import statistics
 import struct
 import tempfile
 import threading
@@ -42,6 +45,8 @@ WAIT_MS_MAX = 100
 ONE_STEP_MS_MAX = 300
 ONE_STEP = {"multi of creates", "creates below 1 MB", "ephemerals and closes", "multiRead of children"}
 CPU_MS_MAX = 200
+# The result of `time_fixed_workload` with CPython 3.11 on a 2.45 GHz AMD EPYC (Zen 3), on which the limits hold.
+REFERENCE_MS = 230
 # A control that takes this long has met a stall of the machine or its disk.
 STALL_SECONDS_MIN = 0.03
 
@@ -362,13 +367,35 @@ def measure(size, kind, attack, is_cpu_time=False):
         return max(waits)
 
 
+def time_fixed_workload():
+    """Returns the CPU time in ms to allocate, hash, sort and free paths, as a server does, but without its code."""
+    begun = time.process_time()
+    paths = [b"/node/%05x" % (i * 7919 % 200_000) for i in range(200_000)]
+    nodes = {path: bytes(100) + path for path in paths}
+    for path in sorted(nodes):
+        del nodes[path]
+    return (time.process_time() - begun) * 1000
+
+
+@pytest.fixture(scope="module")
+def slowdown():
+    """The factor of all limits. It is measured while no server runs, so that a server cannot raise it.
+
+    A faster CPU does not lower it below 1, because a wait also includes fsyncs and the scheduler's time slices.
+    """
+    workload_ms = statistics.median(time_fixed_workload() for _ in range(9))
+    factor = max(1, workload_ms / REFERENCE_MS)
+    print(f"fixed workload: {workload_ms:.0f} ms, factor of the limits: {factor:.2f}", flush=True)
+    return factor
+
+
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_latency_is_bounded(size, kind):
-    assert measure(size, kind, KINDS[kind]) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
+def test_latency_is_bounded(size, kind, slowdown):
+    assert measure(size, kind, KINDS[kind]) <= slowdown * (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
 
 
 @pytest.mark.parametrize("attack", PRODUCTS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_requests_with_multiplicative_cost_do_not_stall_a_server(size, attack):
-    assert measure(size, attack.__name__, attack, is_cpu_time=True) < CPU_MS_MAX
+def test_requests_with_multiplicative_cost_do_not_stall_a_server(size, attack, slowdown):
+    assert measure(size, attack.__name__, attack, is_cpu_time=True) < slowdown * CPU_MS_MAX

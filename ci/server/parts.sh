@@ -18,7 +18,7 @@ run_fuzz() {
 part waits "Check that one client's expensive requests do not delay other clients for long"
 run_waits() {
     WAITS_SECONDS=$(scaled 10 2) step waits e2e waits
-    publish waits 'max latency: +[0-9]'
+    publish waits '(max latency|fixed workload): +[0-9]'
 }
 
 part load "Check that no limit rejects a heavy but legitimate workload"
