@@ -2,7 +2,7 @@
 
 use super::frames::{ClientFrame, ServerFrame};
 use super::observation::{Fact, Observation};
-use gamekeeper_core::base::{ConnId, SessionId};
+use gamekeeper_core::base::{ConnId, Mono, SessionId};
 use gamekeeper_core::proto::{ConnectRequest, OpCode};
 use gamekeeper_core::server::{Input, Output};
 use std::collections::{BTreeMap, VecDeque};
@@ -35,8 +35,8 @@ pub struct Connection {
     pub frames_received: u64,
     pub frames_sent: u64,
     pub last_input_ns: u64,
-    /// When the state machine got the latest of those frames.
-    pub last_frame_ns: u64,
+    /// When the state machine got the latest of those frames, on the server's clock.
+    pub last_frame_at: Mono,
     pub pending: VecDeque<PendingRequest>,
     /// The request to which the latest frame for the client has responded.
     pub answered: Option<PendingRequest>,
@@ -56,7 +56,7 @@ impl Connection {
             frames_received: 0,
             frames_sent: 0,
             last_input_ns: now_ns,
-            last_frame_ns: now_ns,
+            last_frame_at: Mono::default(),
             pending: VecDeque::new(),
             answered: None,
             deferred_bytes: None,
@@ -68,7 +68,6 @@ impl Connection {
     fn receive(&mut self, now_ns: u64, frame: &ClientFrame<'_>) {
         self.frames_received += 1;
         self.last_input_ns = now_ns;
-        self.last_frame_ns = now_ns;
         let op = frame.op();
         if frame.connect.is_some() {
             self.connect.clone_from(&frame.connect);
@@ -152,9 +151,12 @@ impl Connections {
             Fact::Input(&Input::ClientOpened { conn, addr }) => {
                 self.all.insert(conn, Connection::new(addr, now_ns));
             }
-            Fact::Request { conn, frame, .. } => {
-                self.update(conn, |connection| connection.receive(now_ns, frame))
-            }
+            Fact::Request {
+                step, conn, frame, ..
+            } => self.update(conn, |connection| {
+                connection.last_frame_at = step.now.mono;
+                connection.receive(now_ns, frame);
+            }),
             Fact::Response { conn, frame, .. } => {
                 self.update(conn, |connection| connection.send(frame));
                 if frame.connect.is_some()

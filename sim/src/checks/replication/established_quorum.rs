@@ -133,6 +133,7 @@ impl Check for Promises {
             Fact::Output(_, Output::Event(event)) => match event {
                 Event::Configuration(last) => self.configuration = Some(last.clone()),
                 Event::EpochAccepted(epoch) => self.accepted = *epoch,
+                // This is the end of the write, so a promise that arrives during it passes.
                 Event::EpochCurrent(epoch) if *epoch == self.epoch => {
                     self.check(seen, "raises its own position", findings)
                 }

@@ -6,7 +6,7 @@
 //! the server believes about its lease or about an election.
 //!
 //! A notification is rarely late by that measure, so it is compared with the renewals that its server has
-//! received. A late one needs a confirmation from after the client's ping was due. Without that, the server
+//! received. A late one needs a confirmed report from after the client's ping was due. Without that, the server
 //! cannot know that the client has stopped pinging.
 
 use crate::checks::check::{Check, Lifetime, Registration};
@@ -18,7 +18,7 @@ use crate::scenario::session_margin_ms;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{ConnId, Mono, SessionId};
-use gamekeeper_core::proto::{ErrorCode, xid};
+use gamekeeper_core::proto::ErrorCode;
 use gamekeeper_core::server::Output;
 use gamekeeper_core::service::forwarding::LeaderReply;
 use gamekeeper_io::time::NS_PER_MS;
@@ -26,8 +26,8 @@ use std::collections::BTreeMap;
 
 #[derive(Default)]
 struct LateResponse {
-    /// The connections whose output is gated, and whether it includes a response.
-    gated: BTreeMap<ConnId, bool>,
+    /// The connections whose output is gated, and the strictest frame in it that the client will trust.
+    gated: BTreeMap<ConnId, Option<Frame>>,
     /// When this process last led. It then heard its clients without any message between servers.
     led_ns: u64,
     renewals: Renewals,
@@ -40,8 +40,8 @@ struct Renewals {
     sessions: BTreeMap<SessionId, Mono>,
     /// The same for all sessions, because a new leader restarts them.
     all: Mono,
-    /// When the last confirmation of an activity report arrived.
-    confirmed_ns: u64,
+    /// When the process sent the latest activity report that a leader has confirmed.
+    reported_at: Mono,
 }
 
 impl Renewals {
@@ -49,7 +49,7 @@ impl Renewals {
         match seen.fact {
             Fact::Received { message, .. } => match message.reply() {
                 Some(LeaderReply::Touched { sessions, at, .. }) => {
-                    self.confirmed_ns = seen.at_ns;
+                    self.reported_at = self.reported_at.max(*at);
                     for session in sessions {
                         let known = self.sessions.entry(*session).or_default();
                         *known = (*at).max(*known);
@@ -65,7 +65,7 @@ impl Renewals {
             }
             Fact::StepHandled(step) if matches!(step.server.role(), Role::Leading { .. }) => {
                 self.all = step.now.mono;
-                self.confirmed_ns = seen.at_ns;
+                self.reported_at = step.now.mono;
             }
             _ => {}
         }
@@ -110,8 +110,8 @@ impl Check for LateResponse {
                 Frame::Notification => self.renewals.age_ms(grant.session, step.now.mono),
             };
             let is_in_time = age_ms <= timeout_ms / 3 + session_margin_ms(timeout_ms);
-            let ping_due_ns = connections[conn].last_frame_ns + timeout_ms / 3 * NS_PER_MS;
-            let has_stopped_pinging = self.renewals.confirmed_ns > ping_due_ns;
+            let ping_due = connections[conn].last_frame_at.plus_ms(timeout_ms / 3);
+            let has_stopped_pinging = self.renewals.reported_at > ping_due;
             let (may_leave, act, lack) = match kind {
                 Frame::Response => (is_in_time, "responds to", "heard of"),
                 Frame::Notification => (is_in_time || has_stopped_pinging, "notifies", "renewed"),
@@ -128,9 +128,10 @@ impl Check for LateResponse {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Frame {
-    Response,
     Notification,
+    Response,
 }
 
 impl LateResponse {
@@ -138,27 +139,28 @@ impl LateResponse {
     fn track(&mut self, fact: &Fact<'_>) -> Option<(ConnId, Frame)> {
         match *fact {
             Fact::Output(_, &Output::ClientGate { conn, gated: true }) => {
-                self.gated.insert(conn, false);
+                self.gated.insert(conn, None);
                 None
             }
             Fact::Output(_, &Output::ClientGate { conn, gated: false }) => {
-                self.gated.remove(&conn)?.then_some((conn, Frame::Response))
+                Some((conn, self.gated.remove(&conn)??))
             }
-            Fact::Response { conn, frame, .. } if frame.is_notification() => {
-                (!self.gated.contains_key(&conn)).then_some((conn, Frame::Notification))
-            }
-            Fact::Response { conn, frame, .. }
-                if frame
-                    .header
-                    .is_none_or(|header| header.xid != xid::NOTIFICATION) =>
-            {
-                let Some(has_response) = self.gated.get_mut(&conn) else {
-                    return frame.header.map(|_| (conn, Frame::Response));
+            Fact::Response { conn, frame, .. } => {
+                let kind = if frame.is_notification() {
+                    Frame::Notification
+                } else {
+                    Frame::Response
                 };
+                let Some(strictest) = self.gated.get_mut(&conn) else {
+                    return frame.header.map(|_| (conn, kind));
+                };
+                let error = frame.header.map(|header| header.err);
                 // A client trusts nothing once its credentials have been rejected.
-                *has_response = frame
-                    .header
-                    .is_none_or(|header| header.err != ErrorCode::AuthFailed.to_wire());
+                *strictest = if error == Some(ErrorCode::AuthFailed.to_wire()) {
+                    None
+                } else {
+                    Some(kind).max(*strictest)
+                };
                 None
             }
             _ => None,
@@ -171,6 +173,7 @@ mod tests {
     use super::*;
     use crate::checks::sessions::testing::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::proto::xid;
     use gamekeeper_core::replication::zab::message::Message;
 
     #[test]
@@ -185,22 +188,28 @@ mod tests {
     }
 
     #[test]
-    fn a_late_notification_needs_a_confirmation_from_after_the_ping_was_due() {
-        let notify = |confirmed_ms: u64| {
+    fn a_late_notification_needs_a_confirmed_report_from_after_the_ping_was_due() {
+        let notify = |reported_ms: u64, is_gated: bool| {
             let (mut script, conn) = client_of_follower(Invariant::LateResponse);
             let touched = LeaderReply::Touched {
                 sessions: Vec::new(),
-                at: Default::default(),
+                at: Mono(script.now_ns()).plus_ms(reported_ms),
                 committed: Default::default(),
             };
-            script.advance_ms(confirmed_ms);
+            script.advance_ms(12_000);
             script.receive(2, 1, &Message::App(touched.encode()));
-            script.advance_ms(12_000 - confirmed_ms);
-            script.emit(2, &[reply(conn, xid::NOTIFICATION, z(1, 1), ErrorCode::Ok)]);
+            let mut outputs = vec![reply(conn, xid::NOTIFICATION, z(1, 1), ErrorCode::Ok)];
+            if is_gated {
+                outputs.insert(0, Output::ClientGate { conn, gated: true });
+                outputs.push(Output::ClientGate { conn, gated: false });
+            }
+            script.emit(2, &outputs);
             script
         };
-        notify(10_001).assert_holds(Invariant::LateResponse);
-        notify(9_999).assert_violates(Invariant::LateResponse);
+        for is_gated in [false, true] {
+            notify(10_001, is_gated).assert_holds(Invariant::LateResponse);
+            notify(9_999, is_gated).assert_violates(Invariant::LateResponse);
+        }
     }
 
     fn open_gate_after(meanwhile: fn(&mut Script)) -> Script {
