@@ -101,7 +101,7 @@ impl CommittedLog {
     /// current server is right to close its connection. The log then has more connect requests for the
     /// session than the client completed.
     pub fn has_moved(&self, lost: &LostConnection) -> bool {
-        lost.since >= lost.until && self.opened(lost.session) > lost.connects
+        !lost.is_timeout() && self.opened(lost.session) > lost.connects
     }
 
     /// The number of times that a client opened this session, including attempts whose response was

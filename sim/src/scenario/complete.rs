@@ -212,7 +212,7 @@ fn generate_episode(scenario: &mut Scenario, file: &ScenarioFile, features: Feat
     adjust(scenario, is_set);
     let applied = match features {
         Features::Generated => {
-            let mut chosen = episode::generate_features(rng);
+            let mut chosen = episode::generate_features(scenario.seed, file, rng);
             chosen.retain(|feature| feature.is_generated_for(scenario, file));
             scenario.settings.profile = chosen.clone();
             chosen
@@ -234,6 +234,7 @@ fn generate_episode(scenario: &mut Scenario, file: &ScenarioFile, features: Feat
     if matches!(features, Features::Generated) {
         sample::add_slow_client(scenario, file);
         adjust(scenario, is_set);
+        episode::add_busy_clients(scenario);
     }
     episode::fit_sizes(scenario, is_set);
     episode::add_script(scenario, &params(scenario), is_set);
@@ -280,6 +281,28 @@ mod tests {
         }
         let is_live = |s: &&Scenario| meets_conditions(s) && !s.settings.has(Feature::Overload);
         assert!(all.iter().filter(is_live).count() >= 900);
+    }
+
+    #[test]
+    fn busy_episodes_meet_the_timing_conditions_and_cause_no_backpressure() {
+        let is_busy =
+            |s: &Scenario| s.settings.kind == Kind::Episode && s.settings.has(Feature::Bursts);
+        let busy = Vec::from_iter((0..1000).map(generate_settings).filter(is_busy));
+        assert!(busy.len() >= 20, "{} of 1000", busy.len());
+        for scenario in busy {
+            let settings = &scenario.settings;
+            let write_ms = Delays::of(&scenario).write_ms();
+            assert!(meets_conditions(&scenario), "{scenario}");
+            assert!(
+                settings.timing.session_timeout_ms >= 3 * write_ms,
+                "{scenario}"
+            );
+            for workload in &settings.workloads {
+                let requests = workload.pipeline + 1;
+                assert!(requests < settings.sizes.conn_requests_max);
+                assert!(requests * 1024 < settings.sizes.conn_bytes_max);
+            }
+        }
     }
 
     #[test]

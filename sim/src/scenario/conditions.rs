@@ -18,6 +18,8 @@ pub const RESPONSE_MS_MIN: u64 = 300;
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
 /// The usual size of a write between servers, without its value.
 const WRITE_OVERHEAD_BYTES: u64 = 128;
+/// The most values in a `multi` of a workload with large values.
+const VALUES_PER_REQUEST_MAX: u64 = 3;
 /// A server notices the bytes of an encrypted link only in records of this size.
 const RECORD_BYTES: u64 = 4096;
 /// A slow network must not stop an ensemble while this many round trips fit into `syncLimit`.
@@ -47,7 +49,7 @@ pub struct Delays {
     /// How long the messages of one lease renewal wait behind data. Beyond a quantum and the path's
     /// buffers, larger writes do not prolong it.
     pub queueing_ms: u64,
-    /// How long a client's own connection needs for a pipeline of the largest values.
+    /// How long a client's own connection needs for the largest request or response.
     pub client_transfer_ms: u64,
     /// The interval of the leader's pings.
     pub ping_ms: u64,
@@ -65,12 +67,8 @@ fn tail_ms(latencies: [Latency; 2]) -> u64 {
 }
 
 /// The most that one client has in flight. Even without a pipeline, a step may have two writes.
-fn pipeline_requests(workload: &Workload) -> u64 {
-    workload.pipeline.max(2)
-}
-
 fn pipeline_bytes(workload: &Workload) -> u64 {
-    pipeline_requests(workload) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
+    workload.pipeline.max(2) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
 }
 
 impl Delays {
@@ -89,9 +87,9 @@ impl Delays {
         let value_bytes = workloads
             .clone()
             .map(|workload| workload.value_bytes_max)
-            .max();
+            .max()
+            .unwrap_or(0);
         let burst_bytes: u64 = workloads
-            .clone()
             .map(|workload| workload.clients * pipeline_bytes(workload))
             .sum();
         let links = scenario.settings.peer_links;
@@ -101,22 +99,13 @@ impl Delays {
         // window is free.
         let round_trips = |bytes: u64| 2 * bytes / network.window_bytes.max(1);
         // A value crosses two links, to the leader and then to a follower.
-        let transfer_ms = (round_trips(2 * value_bytes.unwrap_or(0)) * round_trip_ms)
-            .max(transmission_ms(2 * burst_bytes));
+        let transfer_ms =
+            (round_trips(2 * value_bytes) * round_trip_ms).max(transmission_ms(2 * burst_bytes));
         // A renewal takes two round trips.
         let queued_bytes = 4 * (links.quantum_bytes + network.window_bytes);
         let queueing_ms =
             (round_trips(queued_bytes) * round_trip_ms).max(transmission_ms(queued_bytes));
         let client_round_trip_ms = 2 * usual_ms(network.clients) + far_ms.unwrap_or(0);
-        let client_bytes = workloads.clone().map(pipeline_bytes).max().unwrap_or(0);
-        let client_requests = workloads.map(pipeline_requests).max().unwrap_or(0);
-        let mut client_transfer_ms = round_trips(client_bytes) * client_round_trip_ms;
-        let sizes = &scenario.settings.sizes;
-        if client_bytes >= sizes.conn_bytes_max || client_requests >= sizes.conn_requests_max {
-            // Under backpressure, a ping overtakes only the requests within the read-ahead, which may be
-            // less than one. Behind them it is spilled, and gets no response until the writes commit.
-            client_transfer_ms = client_transfer_ms.max(transfer_ms);
-        }
         let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
@@ -128,7 +117,8 @@ impl Delays {
             disk_tail_ms: tail_ms([disk.write, disk.sync]),
             transfer_ms,
             queueing_ms: queueing_ms.min(transfer_ms),
-            client_transfer_ms,
+            client_transfer_ms: round_trips(VALUES_PER_REQUEST_MAX * value_bytes)
+                * client_round_trip_ms,
             ping_ms: (leader_timeout_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
             leader_timeout_ms,
         }
@@ -160,33 +150,15 @@ impl Delays {
         network_ms + 4 * self.fsync_ms + 2 * self.disk_tail_ms
     }
 
-    /// The longest wait for a response that needs neither a disk nor another server.
-    pub fn local_response_ms(&self) -> u64 {
-        let way_ms = self.client_round_trip_ms + 2 * self.network_tail_ms;
-        RESPONSE_MS_MIN + 2 * way_ms
-    }
-
     /// The longest wait for a response that is not queued behind other writes.
     pub fn response_ms(&self) -> u64 {
-        self.local_response_ms() + 2 * self.commit_ms()
-    }
-
-    /// The longest wait for the response to a ping, which other clients' writes prolong only under
-    /// backpressure.
-    pub fn ping_response_ms(&self) -> u64 {
-        let transfer_ms = self
-            .transfer_ms
-            .min(self.queueing_ms + self.client_transfer_ms);
-        Delays {
-            transfer_ms,
-            ..*self
-        }
-        .response_ms()
+        let way_ms = self.client_round_trip_ms + 2 * self.network_tail_ms;
+        RESPONSE_MS_MIN + 2 * way_ms + 2 * self.commit_ms()
     }
 
     /// The longest wait for any response.
     pub fn request_ms(&self) -> u64 {
-        COMMITS_PER_REQUEST_MAX * self.response_ms()
+        COMMITS_PER_REQUEST_MAX * self.response_ms() + self.client_transfer_ms
     }
 
     /// How long a fault has consequences after its end, through timeouts that are about to fire.
@@ -207,6 +179,11 @@ impl Delays {
     /// The shortest session timeout for which the lease is always renewed in time.
     pub fn session_ms_min(&self) -> u64 {
         2 * self.renewal_ms() + self.client_round_trip_ms
+    }
+
+    /// The time from a client's write on an idle ensemble until its response.
+    pub fn write_ms(&self) -> u64 {
+        self.client_round_trip_ms + self.client_transfer_ms + self.commit_ms()
     }
 
     /// True if followers never suspect a healthy leader.

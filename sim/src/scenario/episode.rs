@@ -1,6 +1,5 @@
 //! Generates an *episode*: a settled ensemble with dozens of mostly idle clients, and one to three
-//! faults or operator actions, a slow network, or a short fault that repeats. `checks::promises` checks
-//! what the clients observe.
+//! faults or operator actions, or another [`Theme`]. `checks::promises` checks what the clients observe.
 //!
 //! Most faults of an episode hit one server, the *victim*, because a server's mistakes with its
 //! clients usually need a second fault during its recovery from the first.
@@ -27,7 +26,9 @@ use gamekeeper_world::random::{RandomStream, fork};
 const STORM_PERMILLE: u64 = 550;
 /// Maximum number of faults and actions.
 const CAUSES_MAX: u64 = 3;
-/// Share of the episodes that begin with an operator action.
+/// Share of the episodes with busy pipelines on slow disks.
+const BUSY_PERMILLE: u64 = 80;
+/// Share of the other episodes that begin with an operator action.
 const OPERATED_PERMILLE: u64 = 150;
 /// Share of the other episodes of an ensemble in which the leader's disk lags behind steady writes.
 const LEADER_DISK_PERMILLE: u64 = 150;
@@ -43,6 +44,46 @@ const SOLE_REPEATED_PERMILLE: u64 = 400;
 const TRIGGERED_PERMILLE: u64 = 800;
 /// Share of the later faults that are taken from a storm, so that every kind occurs.
 const ANY_FAULT_PERMILLE: u64 = 400;
+
+/// What an episode is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Theme {
+    /// Writes queue for most of the session timeout, and there is no fault.
+    Busy,
+    Action,
+    LeaderDisk,
+    SlowNetwork,
+    FailoverAfterFault,
+    RepeatedFault,
+    AnyFault,
+}
+
+impl Theme {
+    fn of(scenario: &Scenario) -> Theme {
+        let chance = |label, permille| fork(scenario.seed, label).chance(permille);
+        let is_ensemble = scenario.cluster.voters > 1;
+        let repeated_permille = if is_ensemble {
+            REPEATED_PERMILLE
+        } else {
+            SOLE_REPEATED_PERMILLE
+        };
+        if scenario.settings.has(Feature::Bursts) {
+            Theme::Busy
+        } else if chance("operated episode", OPERATED_PERMILLE) {
+            Theme::Action
+        } else if is_ensemble && chance("leader's disk", LEADER_DISK_PERMILLE) {
+            Theme::LeaderDisk
+        } else if is_ensemble && chance("slow network", SLOW_NETWORK_PERMILLE) {
+            Theme::SlowNetwork
+        } else if is_ensemble && chance("failover", FAILOVER_PERMILLE) {
+            Theme::FailoverAfterFault
+        } else if chance("repeated faults", repeated_permille) {
+            Theme::RepeatedFault
+        } else {
+            Theme::AnyFault
+        }
+    }
+}
 
 /// True if `seed` makes the run an episode. An episode derives its phases and clients from its own
 /// faults, so a file that sets any of these gets a storm, as does another intensity.
@@ -60,9 +101,18 @@ pub(super) fn supports(feature: Feature) -> bool {
     matches!(feature, Production | ShortTick | LongTick | SlowFsync | Wan) || feature.is_incident()
 }
 
-/// Generates a profile that has only timeouts and latencies, and no faults or load.
-pub(super) fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
+/// Generates a profile without faults. Only that of a busy episode has a load.
+pub(super) fn generate_features(
+    seed: u64,
+    file: &ScenarioFile,
+    rng: &mut RandomStream,
+) -> Vec<Feature> {
     use Feature::*;
+    // The length of a busy episode's queue depends on all of these.
+    let keys = "cluster disk network operator peer_links plan sizes timing workloads";
+    if !keys.split(' ').any(|key| file.has_key(key)) && fork(seed, "busy").chance(BUSY_PERMILLE) {
+        return vec![SlowFsync, Bursts];
+    }
     let profiles: [(u64, &[Feature]); 7] = [
         (4, &[]),
         (6, &[Production]),
@@ -83,15 +133,20 @@ pub(super) fn generate_ensemble(
     file: &ScenarioFile,
     rng: &mut RandomStream,
 ) {
+    if Theme::of(scenario) == Theme::Busy {
+        return generate_busy_ensemble(scenario, rng);
+    }
     if !names_servers(scenario, file) {
         scenario.cluster.voters = [1, 3, 5][rng.weighted(&[3, 5, 4])];
         scenario.cluster.observers = rng.chance(150).into();
-        scenario.cluster.spares = is_operated(scenario.seed).into();
+        scenario.cluster.spares = (Theme::of(scenario) == Theme::Action).into();
         file.restore(scenario);
     }
     // With short ticks, a third of `syncLimit` is below the leader timeout, so no server would notice.
-    let has_default_tick = (is_about_slow_network(scenario) || is_about_failover(scenario))
-        && !scenario.settings.has(Feature::ShortTick);
+    let has_default_tick = matches!(
+        Theme::of(scenario),
+        Theme::SlowNetwork | Theme::FailoverAfterFault
+    ) && !scenario.settings.has(Feature::ShortTick);
     let cluster = scenario.cluster;
     let settings = &mut scenario.settings;
     // As in ZooKeeper, a standalone server cannot be reconfigured.
@@ -121,49 +176,60 @@ pub(super) fn generate_ensemble(
     ];
     timing.session_timeout_ms = timing.tick_ms * ticks[rng.weighted(&[2, 2, 1])];
     // The lag needs time to grow before the leader steps down.
-    if is_about_leader_disk(scenario) && rng.chance(800) {
+    if Theme::of(scenario) == Theme::LeaderDisk && rng.chance(800) {
         scenario.settings.timing.sync_limit = rng.range(7, 10);
     }
 }
 
-fn is_operated(seed: u64) -> bool {
-    fork(seed, "operated episode").chance(OPERATED_PERMILLE)
+/// Leaves the session timeout as short as the timing conditions allow, because the number of clients
+/// that fill it grows with it. More servers and a tail latency would require a longer one.
+fn generate_busy_ensemble(scenario: &mut Scenario, rng: &mut RandomStream) {
+    scenario.cluster.voters = rng.pick(&[1, 3]);
+    scenario.cluster.observers = 0;
+    scenario.settings.timing.session_timeout_ms = 0;
+    // A server gives a handshake ten seconds, in which it must get through the queue.
+    scenario.disk.sync.base_us = rng.log_range(20_000, 200_000);
+    scenario.disk.write.tail_permille = 0;
+    scenario.disk.sync.tail_permille = 0;
+    scenario.network.peers.tail_permille = 0;
+    scenario.network.clients.tail_permille = 0;
 }
 
-fn is_about_leader_disk(scenario: &Scenario) -> bool {
-    scenario.cluster.voters > 1
-        && !is_operated(scenario.seed)
-        && fork(scenario.seed, "leader's disk").chance(LEADER_DISK_PERMILLE)
-}
-
-fn is_about_slow_network(scenario: &Scenario) -> bool {
-    scenario.cluster.voters > 1
-        && !is_operated(scenario.seed)
-        && !is_about_leader_disk(scenario)
-        && fork(scenario.seed, "slow network").chance(SLOW_NETWORK_PERMILLE)
-}
-
-fn is_about_failover(scenario: &Scenario) -> bool {
-    scenario.cluster.voters > 1
-        && !is_operated(scenario.seed)
-        && !is_about_leader_disk(scenario)
-        && fork(scenario.seed, "failover").chance(FAILOVER_PERMILLE)
-}
-
-fn has_repeated_faults(scenario: &Scenario) -> bool {
-    let permille = if scenario.cluster.voters == 1 {
-        SOLE_REPEATED_PERMILLE
-    } else {
-        REPEATED_PERMILLE
-    };
-    fork(scenario.seed, "repeated faults").chance(permille)
+/// Replaces the clients of a busy episode. The timeouts must be final.
+///
+/// A write waits for longer than a client's read timeout, so only the responses to pings keep the
+/// clients connected. The pipelines stay below the limits of a connection, because a server under
+/// backpressure may answer a ping late.
+pub(super) fn add_busy_clients(scenario: &mut Scenario) {
+    if Theme::of(scenario) != Theme::Busy {
+        return;
+    }
+    let fsync_ms = Delays::of(scenario).fsync_ms;
+    scenario.settings.workloads = vec![Workload {
+        kind: WorkloadKind::Bursts,
+        clients: scenario.settings.timing.session_timeout_ms * 4 / 5 / fsync_ms,
+        // A client that knows several servers has only a share of its timeout for a handshake, so
+        // the other servers must stay idle.
+        servers: vec![victim(scenario)],
+        think_ms_min: 0,
+        think_ms_max: fsync_ms,
+        value_bytes_max: 64,
+        pipeline: fork(scenario.seed, "pipeline").range(2, 8),
+        varied_timeout_percent: 0,
+        ..Workload::default()
+    }];
+    // Without group commit, each write in the queue takes an fsync.
+    scenario.settings.sizes.proposals_max = 1;
+    scenario.settings.sizes.backlog_max = 1;
 }
 
 /// Lowers the limits on a log's lag to what the writes of an episode can reach. Slow disks keep their
 /// large limits, because they could otherwise not serve that many clients.
 pub(crate) fn fit_sizes(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let is_generated = !["plan", "disk"].into_iter().any(is_set);
-    if !is_generated || !is_about_leader_disk(scenario) || scenario.settings.has(Feature::SlowFsync)
+    if !is_generated
+        || Theme::of(scenario) != Theme::LeaderDisk
+        || scenario.settings.has(Feature::SlowFsync)
     {
         return;
     }
@@ -238,7 +304,7 @@ pub(crate) fn add_clients(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         think_ms_max: timeout_ms / 2 + 1,
         ..idle.clone()
     };
-    let steady = is_about_leader_disk(scenario).then(|| Workload {
+    let steady = (Theme::of(scenario) == Theme::LeaderDisk).then(|| Workload {
         clients: 3,
         think_ms_min: 0,
         think_ms_max: tick_ms,
@@ -347,30 +413,29 @@ impl Script {
             params,
             rng: fork(scenario.seed, "script"),
         };
-        if is_operated(scenario.seed) {
-            let action = generator.action();
-            script.plan = interrupt_reconfigurations(scenario, &[action]);
-            script.action = Some(action);
-        } else if is_about_leader_disk(scenario) {
-            script.plan = vec![generator.leader_disk_fault()];
-        } else if is_about_slow_network(scenario) {
-            // Any other fault would end the promise. Storms have those combinations.
-            script.plan = slow_network::generate(scenario, &mut generator.rng);
+        let theme = Theme::of(scenario);
+        script.plan = match theme {
+            Theme::Busy => Vec::new(),
+            Theme::Action => {
+                let action = generator.action();
+                script.action = Some(action);
+                interrupt_reconfigurations(scenario, &[action])
+            }
+            Theme::LeaderDisk => vec![generator.leader_disk_fault()],
+            Theme::SlowNetwork => slow_network::generate(scenario, &mut generator.rng),
+            Theme::FailoverAfterFault => generator.failover_after_fault(),
+            Theme::RepeatedFault => repeated_faults::generate(scenario, &mut generator.rng),
+            Theme::AnyFault => generator.first_fault(),
+        };
+        // A further fault would end the promise of the other themes. Storms have those combinations.
+        if !matches!(theme, Theme::Action | Theme::LeaderDisk | Theme::AnyFault) {
             return script;
-        } else if is_about_failover(scenario) {
-            script.plan = generator.failover_after_fault();
-            return script;
-        } else if has_repeated_faults(scenario) {
-            script.plan = repeated_faults::generate(scenario, &mut generator.rng);
-            return script;
-        } else {
-            script.plan = generator.first_fault();
         }
         // Clients are promised most about a single fault, and an election offers most to aim at.
         let hits_leader = |planned: &PlannedFault| planned.fault.targets() == [Target::Leader];
         let is_election = scenario.cluster.voters > 1
             && (script.action.is_some() || script.plan.iter().all(hits_leader));
-        let weights = if is_election && !is_about_leader_disk(scenario) {
+        let weights = if is_election && theme != Theme::LeaderDisk {
             [2, 6, 2]
         } else {
             [6, 3, 1]

@@ -38,7 +38,8 @@ pub enum Feature {
     Idle,
     /// A read-only client that never pauses for long.
     Busy,
-    /// Pipelines of hundreds of requests, whose responses a client reads slowly.
+    /// Pipelines of hundreds of requests, whose responses a client reads slowly. In an episode, short
+    /// pipelines of many clients.
     Bursts,
     /// One fault lasts for up to minutes.
     LongFault,

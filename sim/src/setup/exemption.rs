@@ -19,13 +19,11 @@ pub enum Exemption {
     // A client may lose its connection, or wait.
     /// The scenario's latencies violate the documented timing conditions.
     TimingConditions,
-    /// The session timeout is too short to renew a lease at the scenario's latencies.
+    /// At the scenario's latencies, the session timeout is too short to renew a lease or to await a write.
     ShortSession,
     /// The server, its links to clients, its leader or their quorum is unhealthy, or has only just
     /// recovered. Episodes check what clients may observe meanwhile.
     Unavailable,
-    /// The client gave up before the server's deadline.
-    ImpatientClient,
     /// A leadership transfer pauses writes.
     Transfer,
     /// An old connect request was forwarded late, and moved the session.

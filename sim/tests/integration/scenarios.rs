@@ -8,7 +8,7 @@ use gamekeeper_runner::scenario::Link;
 use gamekeeper_runner::shrink::{Limit, RUNS_MAX, Shrunk, shrink};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{
-    INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile, Settings, Workload,
+    Feature, INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile, Settings, Workload,
 };
 use gamekeeper_testing::size;
 
@@ -367,7 +367,10 @@ fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
             .filter(|settings| settings.kind == Kind::Episode),
     );
     assert!((400..500).contains(&episodes.len()));
-    for episode in episodes {
+    for episode in episodes
+        .iter()
+        .filter(|episode| !episode.has(Feature::Bursts))
+    {
         assert!(
             episode
                 .workloads
@@ -380,11 +383,15 @@ fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
 }
 
 #[test]
-fn every_episode_begins_with_a_fault_or_an_action() {
+fn every_episode_has_a_fault_an_action_or_busy_clients() {
     for seed in 91_002_000..91_003_000 {
         let Scenario { plan, settings, .. } = generate(seed, INTENSITY_NORMAL);
         let has_cause = !plan.is_empty() || !settings.operator.plan.is_empty();
-        assert!(has_cause || settings.kind == Kind::Storm, "seed {seed}");
+        let is_busy = settings.has(Feature::Bursts);
+        assert!(
+            has_cause || is_busy || settings.kind == Kind::Storm,
+            "seed {seed}"
+        );
     }
 }
 

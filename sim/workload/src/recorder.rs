@@ -115,10 +115,13 @@ pub struct LostConnection {
     /// the time at which the server last sent anything.
     pub since: u64,
     pub until: u64,
-    /// When the client sent its oldest unanswered ping, in ns. Each request postpones the next ping.
-    pub pinged: Option<u64>,
-    /// The oldest pending request.
-    pub awaited: Option<OpCode>,
+}
+
+impl LostConnection {
+    /// True if the client has closed the connection, because the server was unresponsive.
+    pub fn is_timeout(&self) -> bool {
+        self.since < self.until
+    }
 }
 
 /// A session whose client pings punctually, but may not see its connection close.
@@ -414,8 +417,6 @@ impl SessionRecorder {
             connected: self.connected,
             since,
             until,
-            pinged: self.pings.front().copied(),
-            awaited: self.pending_requests.front().map(|(_, op)| *op),
         });
     }
 

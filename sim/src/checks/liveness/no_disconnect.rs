@@ -1,7 +1,8 @@
 //! `NoDisconnect`: an available server closes no client connection. The promises of an episode cover
-//! the clients of other servers.
+//! the clients of other servers, and the clients that time out.
 //!
-//! Each lost connection is an occasion, and so is each serving server that has lost none at a tick.
+//! Each connection that a server closes is an occasion, and so is each serving server that has closed
+//! none at a tick.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -10,12 +11,9 @@ use crate::model::cluster::ClusterModel;
 use crate::model::health::HealthModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
-use crate::scenario::Delays;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{ServerId, SessionId};
-use gamekeeper_core::proto::OpCode;
-use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{Evidence, Source, seconds};
+use gamekeeper_reports::rundir::{Evidence, Source};
 use gamekeeper_workload::LostConnection;
 use std::ops::Range;
 
@@ -31,7 +29,8 @@ inventory::submit!(Registration::new::<NoDisconnect>(
 impl Check for NoDisconnect {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         let Fact::Tick(tick) = seen.fact else { return };
-        for lost in &tick.lost {
+        let closed = tick.lost.iter().filter(|lost| !lost.is_timeout());
+        for lost in closed.clone() {
             let exemptions =
                 excuse_loss(lost, model) | Exemption::LateConnect.when(model.log().has_moved(lost));
             findings.require_unless(Invariant::NoDisconnect, exemptions, false, || {
@@ -41,7 +40,7 @@ impl Check for NoDisconnect {
         let health = model.health();
         for server in model.servers().iter().filter(|server| server.serves()) {
             let server = u32::from(server.id.0);
-            if tick.lost.iter().all(|lost| lost.server != server) {
+            if closed.clone().all(|lost| lost.server != server) {
                 let is_recent = |since| seen.at_ns <= since + health.bounds.renewal_ns;
                 findings.count(
                     Invariant::NoDisconnect,
@@ -54,23 +53,9 @@ impl Check for NoDisconnect {
     }
 }
 
-/// Why the client was allowed to lose its connection, if it was.
+/// Why the server was allowed to close this connection, if it was.
 fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
-    let health = model.health();
     let server = ServerId(lost.server as u16);
-    if lost.since < lost.until {
-        // The client has timed out on an unresponsive server.
-        let is_recent = |ns: u64| ns + health.bounds.response_ns > lost.until;
-        let silence_ms_max = silence_ms_max(lost, &health.bounds.delays);
-        let is_impatient = lost.until - lost.since < silence_ms_max * NS_PER_MS;
-        return health
-            .availability
-            .unavailability(lost.server, lost.connected, |since| {
-                is_recent(since + health.bounds.settle_ns / 2)
-            })
-            | Exemption::ImpatientClient.when(is_impatient)
-            | Exemption::Transfer.when(is_recent(health.stability.transfer_deadline_ns));
-    }
     // A slow client sees the close only after it has read the responses that precede it.
     let closes = &model.server(server).process.connections.closed_ns;
     let closed_ns = closes
@@ -78,42 +63,10 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
         .copied()
         .filter(|ns| (lost.connected..lost.until).contains(ns));
     excuse_close(
-        health,
+        model.health(),
         lost.server,
         lost.connected..closed_ns.unwrap_or(lost.until),
         lost.timeout_ms,
-    )
-}
-
-/// The longest time for which a healthy server may have left this client without any response.
-fn silence_ms_max(lost: &LostConnection, delays: &Delays) -> u64 {
-    let is_handshake = lost.timeout_ms == 0;
-    let awaits_commit = is_handshake || lost.awaited.is_some_and(is_ordered_by_leader);
-    // The response to a ping overtakes writes, but a client sends none while it keeps sending requests.
-    let has_pinged_in_time = lost
-        .pinged
-        .is_some_and(|ns| ns + delays.local_response_ms() * NS_PER_MS <= lost.until);
-    if awaits_commit && !has_pinged_in_time {
-        delays.response_ms()
-    } else {
-        delays.ping_response_ms()
-    }
-}
-
-fn is_ordered_by_leader(op: OpCode) -> bool {
-    matches!(
-        op,
-        OpCode::Create
-            | OpCode::Create2
-            | OpCode::CreateContainer
-            | OpCode::CreateTtl
-            | OpCode::Delete
-            | OpCode::SetData
-            | OpCode::SetAcl
-            | OpCode::Multi
-            | OpCode::Reconfig
-            | OpCode::CloseSession
-            | OpCode::Sync
     )
 }
 
@@ -137,23 +90,17 @@ pub fn excuse_close(
 fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
     let client = lost.process;
     let server = lost.server;
-    let what = match lost.until - lost.since {
-        0 => format!("server {server} closed the connection of client process {client}"),
-        ns => format!(
-            "client process {client} had no response from server {server} for {}",
-            seconds(ns)
-        ),
-    };
-    let what = format!("{what}, although no fault explains it");
+    let what = format!(
+        "server {server} closed the connection of client process {client}, although no fault \
+         explains it"
+    );
     let source = Source::Client {
         process: client,
         record: None,
     };
     let session = lost.session;
     let when = format!("lost its connection to server {server}, session {session:#x}");
-    let when = Evidence::at(lost.until, source, when);
-    let stall = (lost.since < lost.until).then(|| Evidence::stall(lost.since));
-    [what.into(), when].into_iter().chain(stall).collect()
+    vec![what.into(), Evidence::at(lost.until, source, when)]
 }
 
 #[cfg(test)]
@@ -175,15 +122,8 @@ mod tests {
         fault(&mut script);
         script.wait_s(600);
         script.assert_holds(Invariant::NoDisconnect);
-        let lost = lost_after(&script, server, silent_s);
-        script.world.lost.push(lost);
-        script.tick();
-        script
-    }
-
-    fn lost_after(script: &Script, server: u32, silent_s: u64) -> LostConnection {
         let until = script.now_ns();
-        LostConnection {
+        script.world.lost.push(LostConnection {
             process: 1,
             server,
             session: SESSION.0,
@@ -192,66 +132,19 @@ mod tests {
             connected: 0,
             since: until - silent_s * NS_PER_S,
             until,
-            pinged: None,
-            awaited: None,
-        }
-    }
-
-    /// A follower's link needs seconds for one write, and a connection may have this much in flight.
-    fn busy_uplink(conn_bytes_max: u64) -> Script {
-        let mut script = Script::checking_in(Invariant::NoDisconnect, |scenario| {
-            scenario.network.window_bytes = 16 << 10;
-            let settings = &mut scenario.settings;
-            settings.timing.sync_limit = 50;
-            settings.sizes.conn_requests_max = 1_000;
-            settings.sizes.conn_bytes_max = conn_bytes_max;
-            settings.peer_links.bytes_per_s = 100_000;
-            settings.peer_links.quantum_bytes = 1_000;
-            settings.workloads[0].clients = 1;
-            settings.workloads[0].pipeline = 1;
-            settings.workloads[0].value_bytes_max = 200_000;
         });
-        script.elect(1, 1, &[2]);
-        script.wait_s(600);
-        script
-    }
-
-    fn times_out(
-        mut script: Script,
-        awaited: OpCode,
-        silent_s: u64,
-        ping_age_ms: Option<u64>,
-    ) -> Script {
-        let mut lost = lost_after(&script, 2, silent_s);
-        lost.awaited = Some(awaited);
-        lost.pinged = ping_age_ms.map(|ms| lost.until - ms * NS_PER_MS);
-        script.world.lost.push(lost);
         script.tick();
         script
     }
 
     #[test]
-    fn available_server_neither_closes_nor_ignores_a_connection() {
+    fn available_server_closes_no_connection() {
         loses(2, 0, 1).assert_violates(Invariant::NoDisconnect);
-        loses(2, 60, 1).assert_violates(Invariant::NoDisconnect);
     }
 
     #[test]
-    fn busy_uplink_may_delay_a_write_but_neither_a_ping_nor_a_read() {
-        let busy = || busy_uplink(4 << 20);
-        for ping_age_ms in [None, Some(1)] {
-            times_out(busy(), OpCode::SetData, 8, ping_age_ms)
-                .assert_exempt(Invariant::NoDisconnect, Exemption::ImpatientClient);
-        }
-        times_out(busy(), OpCode::SetData, 60, None).assert_violates(Invariant::NoDisconnect);
-        times_out(busy(), OpCode::SetData, 8, Some(4_000)).assert_violates(Invariant::NoDisconnect);
-        times_out(busy(), OpCode::GetData, 8, None).assert_violates(Invariant::NoDisconnect);
-    }
-
-    #[test]
-    fn ping_may_wait_behind_writes_that_exceed_the_limit_of_its_connection() {
-        times_out(busy_uplink(1_000), OpCode::SetData, 8, Some(4_000))
-            .assert_exempt(Invariant::NoDisconnect, Exemption::ImpatientClient);
+    fn client_that_times_out_is_left_to_episodes() {
+        loses(2, 20, 1).assert_holds(Invariant::NoDisconnect);
     }
 
     #[test]

@@ -77,8 +77,7 @@ fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings
             && lost.until < cause.healed_ns.min(run.end_ns)
     });
     let is_only_cause = |lost: &LostConnection| acts_alone(run, cause, lost.until);
-    let Some(rejected) =
-        attempts.find(|attempt| attempt.since == attempt.until && is_only_cause(attempt))
+    let Some(rejected) = attempts.find(|attempt| !attempt.is_timeout() && is_only_cause(attempt))
     else {
         return;
     };

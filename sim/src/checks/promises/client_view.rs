@@ -70,6 +70,13 @@ impl<'a> ClientView<'a> {
         self.history.records[connection.first_frame].time
     }
 
+    /// True if the run has an operator action, which may remove or move any server for good.
+    pub fn is_operated(&self) -> bool {
+        self.causes
+            .iter()
+            .any(|cause| matches!(cause.kind, CauseKind::Action(_)))
+    }
+
     /// The causes that may affect a client at `at_ns`, if it needs `notice_ms` to notice a dead
     /// connection. A cause that interrupts the servers' recovery prolongs the earlier causes. One
     /// that begins later does not, because it cannot keep the client from noticing them.

@@ -1,5 +1,5 @@
 //! `ConnectionKept`: a client keeps its connection in a settled ensemble, during short faults, and during
-//! a failover.
+//! a failover. In a settled ensemble, its handshake does not time out either.
 
 use super::client_view::ClientView;
 use crate::checks::check::{Check, Lifetime, Registration};
@@ -11,7 +11,7 @@ use crate::model::observation::{FactKind, Observation};
 use crate::scenario::move_ms;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{Evidence, Source};
+use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_runner::plan::{Direction, Fault};
 use gamekeeper_workload::LostConnection;
 
@@ -48,13 +48,17 @@ impl Check for ConnectionKept {
 }
 
 fn check_loss(run: &ClientView<'_>, lost: &LostConnection, findings: &mut Findings) {
-    // A connection without a completed handshake has a timeout of 0.
-    if lost.until >= run.end_ns || lost.timeout_ms == 0 {
+    if lost.until >= run.end_ns {
         return;
     }
-    let causes = run.causes_at(lost.until, lost.timeout_ms);
-    let (although, exemptions) = reason_to_keep(run, lost, &causes);
-    let exemptions = exemptions | run.rollback | short_session(run, lost.timeout_ms);
+    // A connection without a completed handshake has a timeout of 0.
+    let (although, exemptions) = if lost.timeout_ms == 0 {
+        ("the ensemble had settled", excuse_handshake(run, lost))
+    } else {
+        let causes = run.causes_at(lost.until, lost.timeout_ms);
+        let (although, exemptions) = reason_to_keep(run, lost, &causes);
+        (although, exemptions | short_session(run, lost.timeout_ms))
+    };
     let what = format!(
         "client process {} lost its connection to server {}, although {although}",
         lost.process, lost.server
@@ -64,14 +68,29 @@ fn check_loss(run: &ClientView<'_>, lost: &LostConnection, findings: &mut Findin
         record: None,
     };
     let moment = format!(
-        "is disconnected; session {:#x} has a timeout of {} ms",
-        lost.session, lost.timeout_ms
+        "is disconnected after {} of silence; session {:#x} has a timeout of {} ms",
+        seconds(lost.until - lost.since),
+        lost.session,
+        lost.timeout_ms
     );
+    // A request postpones the next ping, so a client that has been idle waits for only a third of
+    // its timeout.
+    let is_impatient =
+        lost.is_timeout() && (1..3 * run.delays.write_ms()).contains(&lost.timeout_ms);
     findings.forbid_unless(
         Invariant::ConnectionKept,
-        exemptions,
+        exemptions | run.rollback | Exemption::ShortSession.when(is_impatient),
         Some(vec![what.into(), Evidence::at(lost.until, source, moment)]),
     );
+}
+
+/// Why a client may lose a connection before it has a session on it.
+fn excuse_handshake(run: &ClientView<'_>, lost: &LostConnection) -> ExemptionSet {
+    let waited_ms = (lost.until - lost.connected) / NS_PER_MS;
+    Exemption::ClosedHandshake.when(!lost.is_timeout())
+        | Exemption::ShortSession.when(lost.is_timeout() && waited_ms < run.delays.request_ms())
+        | Exemption::RecentFault.when(!run.causes_at(lost.until, waited_ms).is_empty())
+        | Exemption::OperatorAction.when(run.is_operated())
 }
 
 fn short_session(run: &ClientView<'_>, timeout_ms: u64) -> ExemptionSet {
@@ -119,7 +138,7 @@ fn reason_to_keep(
                 sync_limit_ms / 2
             };
             tolerated_outage_ms(lost.timeout_ms).min(current_ms)
-        } else if lost.since < lost.until {
+        } else if lost.is_timeout() {
             // The client has timed out by itself.
             lost.timeout_ms / 4
         } else {
@@ -200,6 +219,37 @@ mod tests {
             .end()
             .assert_holds(Invariant::ConnectionKept);
         lose_at(100, &[]).assert_violates(Invariant::ConnectionKept);
+    }
+
+    #[test]
+    fn a_client_may_time_out_only_if_its_own_transfer_takes_a_third_of_its_timeout() {
+        let time_out = |value_bytes_max, silent_s: u64| {
+            let episode = Episode::new_in(Invariant::ConnectionKept, &[], |scenario| {
+                scenario.network.window_bytes = 4096;
+                scenario.network.clients.base_us = 100_000;
+                scenario.settings.workloads[0].value_bytes_max = value_bytes_max;
+            });
+            episode.lose(0, 100 - silent_s..100, TIMEOUT_MS).end()
+        };
+        time_out(10_000, 20).assert_violates(Invariant::ConnectionKept);
+        time_out(100_000, 20).assert_exempt(Invariant::ConnectionKept, Exemption::ShortSession);
+        // The transfer is no reason for the server to close the connection.
+        time_out(100_000, 0).assert_violates(Invariant::ConnectionKept);
+    }
+
+    #[test]
+    fn a_handshake_may_time_out_only_soon_after_a_fault() {
+        let time_out = |start_s| {
+            Episode::new(Invariant::ConnectionKept, &[isolate(1, 90..100)])
+                .lose(start_s, start_s..start_s + 10, 0)
+                .end()
+        };
+        time_out(131).assert_exempt(Invariant::ConnectionKept, Exemption::RecentFault);
+        time_out(132).assert_violates(Invariant::ConnectionKept);
+        Episode::new(Invariant::ConnectionKept, &[])
+            .reject(100..110)
+            .end()
+            .assert_exempt(Invariant::ConnectionKept, Exemption::ClosedHandshake);
     }
 
     #[test]

@@ -80,13 +80,8 @@ fn can_reconnect(run: &ClientView<'_>, connection: &ClientConnection, causes: &[
         .max(u64::from(servers) * handshake_ms);
     // The client's idle time and its backoff take the other half of the timeout.
     let outlasts_failover = run.delays.failover_ms() + handshake_ms < connection.timeout_ms / 2;
-    // The operator may remove or move any server for good.
-    let is_operated = run
-        .causes
-        .iter()
-        .any(|cause| matches!(cause.kind, CauseKind::Action(_)));
     let is_unaffected = |server: u32| {
-        !is_operated
+        !run.is_operated()
             && causes
                 .iter()
                 .filter(|cause| cause.kind != CauseKind::Bootstrap)

@@ -13,7 +13,7 @@ use gamekeeper_runner::scenario::Latency;
 use gamekeeper_workload::LostConnection;
 use std::ops::Range;
 
-const TIMEOUT_MS: u64 = 30_000;
+pub const TIMEOUT_MS: u64 = 30_000;
 
 /// An episode of 300 s, whose client connects to the leader, server 1, with a timeout of 30 s.
 ///
@@ -97,13 +97,13 @@ impl Episode {
     }
 
     pub fn disconnect(self, at_s: u64) -> Episode {
-        self.close(0..at_s, TIMEOUT_MS)
+        self.lose(0, at_s..at_s, TIMEOUT_MS)
             .record(at_s, Body::Session(SessionEvent::Disconnected))
     }
 
     /// Lets the server hold a handshake, and then close its connection.
     pub fn reject(self, during_s: Range<u64>) -> Episode {
-        self.close(during_s, 0)
+        self.lose(during_s.start, during_s.end..during_s.end, 0)
     }
 
     pub fn expire(mut self, at_s: u64) -> Episode {
@@ -117,19 +117,18 @@ impl Episode {
         self.script
     }
 
-    fn close(mut self, open_s: Range<u64>, timeout_ms: u64) -> Episode {
-        self.advance_to(open_s.end);
+    /// Ends a connection after a silence of its server. Without a silence, the server has closed it.
+    pub fn lose(mut self, connected_s: u64, silent_s: Range<u64>, timeout_ms: u64) -> Episode {
+        self.advance_to(silent_s.end);
         self.script.world.lost.push(LostConnection {
             process: 0,
             server: 1,
             session: SESSION.0,
             connects: 1,
             timeout_ms,
-            connected: to_ns(open_s.start),
-            since: to_ns(open_s.end),
-            until: to_ns(open_s.end),
-            pinged: None,
-            awaited: None,
+            connected: to_ns(connected_s),
+            since: to_ns(silent_s.start),
+            until: to_ns(silent_s.end),
         });
         self.script.tick();
         self
