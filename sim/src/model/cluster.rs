@@ -13,6 +13,7 @@ use super::retransmission::prolong_partition;
 use super::servers::{ServerModel, Servers};
 use super::sessions::Sessions;
 use super::source::EventSource;
+use super::stalled::Stalled;
 use super::voter_sets::Voters;
 use crate::scenario::Scenario;
 use crate::setup::deployment::Deployment;
@@ -33,6 +34,7 @@ pub struct ClusterModel {
     progress: Progress,
     sessions: Sessions,
     health: HealthModel,
+    stalled: Stalled,
     causes: Causes,
     probes: ProbeCounts,
     exemptions: Exemptions,
@@ -49,6 +51,7 @@ impl ClusterModel {
             progress: Progress::default(),
             sessions: Sessions::default(),
             health: HealthModel::new(TimeBounds::of(&scenario)),
+            stalled: Stalled::default(),
             causes: Causes::new(scenario.settings.timing.restart_ms),
             probes: ProbeCounts::default(),
             exemptions: Exemptions::default(),
@@ -144,6 +147,8 @@ impl ClusterModel {
             &self.probes,
             &mut self.exemptions,
         );
+        self.stalled
+            .tick(now_ns, &self.health, &self.servers, voters, &self.progress);
         self.sessions.tick(now_ns, &self.health.availability);
         self.lost_connections
             .extend(tick.lost.iter().filter(|lost| !self.log.has_moved(lost)));
@@ -251,6 +256,10 @@ impl ClusterModel {
 
     pub fn health(&self) -> &HealthModel {
         &self.health
+    }
+
+    pub fn stalled(&self) -> &Stalled {
+        &self.stalled
     }
 
     /// True if, at the latest tick, two servers and the link between them had no fault. A disk that

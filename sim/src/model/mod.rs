@@ -5,7 +5,7 @@
 //!
 //! | Lifetime | Tables |
 //! |---|---|
-//! | The run | [`committed_log`], [`sessions`], [`progress`], [`health`], [`causes`] |
+//! | The run | [`committed_log`], [`sessions`], [`progress`], [`health`], [`stalled`], [`causes`] |
 //! | An ensemble | [`ensembles`], [`replicas`], [`removals`] |
 //! | A server | [`servers`], [`disk`] |
 //! | A [`process`] | [`links`], [`connections`], [`client_sockets`], [`peer_sockets`], [`synchronisation`], [`stalls`] |
@@ -44,6 +44,7 @@ pub mod servers;
 pub mod sessions;
 pub mod snapshot_format;
 pub mod source;
+pub mod stalled;
 pub mod stalls;
 pub mod synchronisation;
 pub mod views;

@@ -1,9 +1,8 @@
 //! `LearnerCatchesUp`: a healthy member catches up with a healthy leader while clients write.
 //!
-//! The member must serve within twice the bound on an election. The size of the data is unbounded,
-//! so the deadline restarts whenever the transfer advances, but only in the first
-//! [`ATTEMPTS_MAX`] synchronisations. It also restarts if the load is not sustainable, which means
-//! that the writes have exceeded the leader's backlog limit; see `RetainedHistory`.
+//! The member must serve within twice the bound on an election after its last progress, which
+//! [`crate::model::stalled`] defines. The deadline also restarts if the load is not sustainable, which
+//! means that the writes have exceeded the leader's backlog limit; see `RetainedHistory`.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -11,19 +10,10 @@ use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
-use crate::setup::exemption::Exemption;
-use gamekeeper_core::base::ServerId;
 use gamekeeper_reports::rundir::{Evidence, seconds};
-use std::collections::BTreeMap;
-
-/// The first attempt may still fail because of a fault that has ended.
-const ATTEMPTS_MAX: u64 = 2;
 
 #[derive(Default)]
-struct LearnerCatchesUp {
-    /// When a transfer last restarted the deadline of each server.
-    advanced_ns: BTreeMap<ServerId, u64>,
-}
+struct LearnerCatchesUp;
 
 inventory::submit!(Registration::new::<LearnerCatchesUp>(
     &[Invariant::LearnerCatchesUp],
@@ -34,29 +24,17 @@ inventory::submit!(Registration::new::<LearnerCatchesUp>(
 impl Check for LearnerCatchesUp {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         let health = model.health();
-        for (&id, learner) in &health.learners.all {
-            if learner.interval.serves || !model.deployment().desired.contains(id) {
-                continue;
-            }
-            let sync = &model.server(id).process.sync;
-            let attempts = sync.attempts - learner.earlier_attempts;
-            let advanced_ns = self.advanced_ns.entry(id).or_default();
-            if attempts <= ATTEMPTS_MAX {
-                *advanced_ns = sync.advanced_ns;
-            }
-            let is_in_time =
-                seen.at_ns < learner.since_ns.max(*advanced_ns) + 2 * health.bounds.election_ns;
-            let exemptions = health.bounds.timing_exemption()
-                | Exemption::OperatorAction.when(learner.awaits_operator);
+        for (&id, stall) in &model.stalled().learners {
+            let is_in_time = seen.at_ns < stall.since_ns + 2 * health.bounds.election_ns;
+            let exemptions = health.bounds.timing_exemption() | stall.exemptions;
             findings.require_unless(Invariant::LearnerCatchesUp, exemptions, is_in_time, || {
                 let what = format!(
-                    "has not caught up after {attempts} synchronisations, although it and its \
-                     leader have been healthy since {}",
-                    seconds(learner.since_ns)
+                    "has not caught up, although it and its leader have been healthy since {}",
+                    seconds(health.learners.all[&id].since_ns)
                 );
                 let records = vec![
                     model.source(id, seen.at_ns).cite(what),
-                    Evidence::stall(learner.since_ns),
+                    Evidence::stall(stall.since_ns),
                 ];
                 with_cluster_state(records, model, &[])
             });
@@ -68,8 +46,9 @@ impl Check for LearnerCatchesUp {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::Role;
-    use gamekeeper_core::base::{Event, Limit, Offender};
+    use gamekeeper_core::base::{Event, Limit, Offender, ServerId};
     use gamekeeper_core::replication::zab::message::Message;
 
     /// Server 2 begins to synchronise but never serves, and `progress` happens every 10 s.
@@ -99,6 +78,12 @@ mod tests {
             .assert_holds(Invariant::LearnerCatchesUp);
         synchronises(|_| ()).assert_violates(Invariant::LearnerCatchesUp);
         synchronises(begin).assert_violates(Invariant::LearnerCatchesUp);
+    }
+
+    #[test]
+    fn learner_with_a_fault_is_exempt() {
+        synchronises(|script| script.machine(2).works = false)
+            .assert_exempt(Invariant::LearnerCatchesUp, Exemption::Unavailable);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! Progress is required while every configuration that may be in force has a healthy quorum, and
 //! while the leader is available, even if its followers could not elect it again. The election deadline
-//! restarts when a fault hits the server that the voters are electing.
+//! restarts when a fault hits the server that the voters are electing, and with all progress that
+//! [`crate::model::stalled`] defines.
 //!
 //! A slow network is no excuse, but its deadline is measured in round trips.
 
@@ -10,15 +11,11 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
-use crate::model::health::HealthModel;
 use crate::model::health::slow_network::SlowPeriod;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::model::stalled::Stall;
 use crate::record::cluster_state::with_cluster_state;
-use crate::setup::exemption::{Exemption, ExemptionSet};
-use gamekeeper_core::base::ServerId;
-use gamekeeper_core::base::event::Role;
 use gamekeeper_reports::rundir::{Evidence, seconds};
-use gamekeeper_runner::nemesis::LinkFault;
 
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
 /// first attempt may be abandoned, and the suspicion before it and the commit take two each.
@@ -26,7 +23,6 @@ const ROUND_TRIPS_PER_COMMIT_MAX: u64 = 24;
 
 #[derive(Default)]
 struct QuorumCommits {
-    leaderless_since_ns: Option<u64>,
     /// The last tick at which the ensemble had a leader without outstanding proposals.
     idle_ns: u64,
 }
@@ -54,26 +50,18 @@ impl Check for QuorumCommits {
 impl QuorumCommits {
     fn check(&mut self, now_ns: u64, model: &ClusterModel, findings: &mut Findings) {
         let health = model.health();
-        let healthy_since_ns = health.must_commit_since();
         if model.servers().leader().is_some() && model.progress().outstanding_since_ns().is_none() {
             self.idle_ns = now_ns;
         } else if let Some(period) = &health.slow_network.period {
             self.check_slow_network(now_ns, period, model, findings);
         }
-        let Some((stall_ns, mut exemptions)) = self.stalled_since(now_ns, model) else {
+        let Some(Stall {
+            since_ns,
+            exemptions,
+        }) = model.stalled().quorum
+        else {
             return;
         };
-        if healthy_since_ns.is_none() {
-            if health.slow_network.period.is_some() {
-                return;
-            }
-            exemptions = exemptions
-                | model
-                    .voters()
-                    .excuse_stall(|id| health.machines.now[&id.0].works)
-                    .into();
-        }
-        let since_ns = stall_ns.max(healthy_since_ns.unwrap_or(0));
         let records = || {
             let from = seconds(since_ns);
             let to = seconds(now_ns);
@@ -84,7 +72,7 @@ impl QuorumCommits {
                 format!("the voters {members:?} were a healthy quorum")
             };
             let what = format!("from {from} to {to} nothing was committed, although {reason}");
-            with_cluster_state(vec![what.into(), Evidence::stall(stall_ns)], model, &[])
+            with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
         };
         let is_in_time = now_ns - since_ns < health.bounds.election_ns;
         findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
@@ -118,55 +106,18 @@ impl QuorumCommits {
             },
         );
     }
-
-    /// Returns the start time of the current stall, if any. The ensemble is stalled while it has no
-    /// leader, or while it has outstanding proposals and commits none of them.
-    fn stalled_since(&mut self, now_ns: u64, model: &ClusterModel) -> Option<(u64, ExemptionSet)> {
-        let HealthModel {
-            machines,
-            quorum,
-            availability,
-            ..
-        } = model.health();
-        let role_of = |server: &ServerId| model.server(*server).role();
-        let reaches_quorum = |leader: &ServerId| {
-            quorum.is_met(|voter| match role_of(&voter) {
-                // A name outage does not matter here, because the follower dials the leader and is
-                // already connected.
-                Some(Role::Following { leader: other, .. }) if other == *leader => machines
-                    .link_faults(*leader, voter)
-                    .all(|f| f == LinkFault::Unresolved),
-                role => role.is_some() && machines.are_linked(*leader, voter),
-            })
-        };
-        if availability.leader_since.is_some()
-            || model
-                .servers()
-                .iter()
-                .filter(|server| server.led_epoch().is_some())
-                .any(|leader| reaches_quorum(&leader.id))
-        {
-            self.leaderless_since_ns = None;
-            return Some((model.progress().outstanding_since_ns()?, ExemptionSet::NONE));
-        }
-        let changed =
-            |server: ServerId| machines.before.get(&server.0) != machines.now.get(&server.0);
-        let hit = quorum.members.keys().any(
-            |member| matches!(role_of(member), Some(Role::Electing { leader }) if changed(leader)),
-        );
-        let since_ns = *self.leaderless_since_ns.get_or_insert(now_ns);
-        if hit {
-            self.leaderless_since_ns = Some(now_ns);
-        }
-        Some((since_ns, Exemption::CandidateHit.when(hit)))
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::Zxid;
+    use crate::setup::exemption::Exemption;
+    use gamekeeper_core::base::event::Role;
+    use gamekeeper_core::base::{DiskDone, DiskToken, DiskValue, Event, ServerId, Zxid};
+    use gamekeeper_core::replication::zab::message::Message;
+    use gamekeeper_core::server::Input;
+    use gamekeeper_runner::nemesis::LinkFault;
     use gamekeeper_runner::plan::{Fault, Target};
 
     #[test]
@@ -233,6 +184,60 @@ mod tests {
         script.event(1, proposed(z(1, 2), 0));
         script.wait_s(600);
         script.assert_violates(Invariant::QuorumCommits);
+    }
+
+    /// A proposal is outstanding while server 2 synchronises, and `progress` happens every 10 s.
+    fn synchronises(is_needed: bool, progress: impl Fn(&mut Script)) -> Script {
+        let mut script = Script::checking(Invariant::QuorumCommits);
+        script.elect(1, 1, &[3]);
+        script.machine(3).works = !is_needed;
+        script.link(2, 1);
+        begin_transfer(&mut script);
+        script.event(1, proposed(z(1, 1), 0));
+        for _ in 0..60 {
+            script.wait_s(10);
+            progress(&mut script);
+        }
+        script
+    }
+
+    fn begin_election(script: &mut Script) {
+        let leader = ServerId(1);
+        script.event(2, Event::Role(Role::Electing { leader }));
+    }
+
+    fn begin_transfer(script: &mut Script) {
+        begin_election(script);
+        script.receive(2, 1, &Message::SnapBegin { zxid: z(1, 0) });
+    }
+
+    fn receive_chunk(script: &mut Script) {
+        script.receive(2, 1, &Message::SnapChunk(vec![0].into()));
+    }
+
+    #[test]
+    fn transfer_is_progress_only_if_the_quorum_needs_its_voter() {
+        synchronises(true, receive_chunk).assert_holds(Invariant::QuorumCommits);
+        synchronises(false, receive_chunk).assert_violates(Invariant::QuorumCommits);
+    }
+
+    #[test]
+    fn transfer_that_stalls_repeats_or_was_abandoned_is_no_progress() {
+        let stall = |_: &mut Script| ();
+        let repeat = |script: &mut Script| {
+            begin_transfer(script);
+            script.wait_s(2);
+            receive_chunk(script);
+        };
+        let abandon = |script: &mut Script| {
+            begin_election(script);
+            let token = DiskToken(1);
+            let result = Ok(DiskValue::Done);
+            script.step(2, Input::Disk(DiskDone { token, result }), &[]);
+        };
+        for progress in [stall, repeat, abandon] {
+            synchronises(true, progress).assert_violates(Invariant::QuorumCommits);
+        }
     }
 
     #[test]

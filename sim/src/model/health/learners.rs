@@ -23,8 +23,6 @@ pub struct HealthyLearners {
 pub struct HealthyLearner {
     pub interval: Interval,
     pub since_ns: u64,
-    /// The number of synchronisations before the interval.
-    pub earlier_attempts: u64,
     /// The server may be unable to join until the operator has finished.
     pub awaits_operator: bool,
 }
@@ -72,7 +70,6 @@ impl HealthyLearners {
                 .unwrap_or(HealthyLearner {
                     interval,
                     since_ns: now_ns,
-                    earlier_attempts: server.process.sync.attempts,
                     awaits_operator,
                 });
             learner.awaits_operator = awaits_operator;

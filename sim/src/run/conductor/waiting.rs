@@ -7,6 +7,8 @@
 use super::Conductor;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
+use crate::model::stalled::Stall;
+use crate::setup::exemption::ExemptionSet;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
@@ -18,15 +20,6 @@ const STALL_ELECTIONS_MAX: u64 = 3;
 const TOTAL_ELECTIONS_MAX: u64 = 12;
 /// The number of steps in the time after which a stall postpones the plan.
 const STEPS_PER_THRESHOLD: u64 = 4;
-
-/// A quorum or a learner that must make progress.
-#[derive(Clone, Copy)]
-struct Stall {
-    /// The time of its last progress.
-    since_ns: u64,
-    /// The learner, the leader, or else the first running server.
-    server: ServerId,
-}
 
 impl Conductor {
     /// The end of the fault phase, unless the plan is postponed again.
@@ -54,9 +47,9 @@ impl Conductor {
         let threshold_ns = threshold_ms * NS_PER_MS;
         let oldest = find_stalls(&self.stream.model())
             .into_iter()
-            .filter(|stall| now_ns < stall.since_ns + STALL_ELECTIONS_MAX * bounds.election_ns)
-            .min_by_key(|stall| stall.since_ns);
-        let since_ns = oldest.map_or(now_ns, |stall| stall.since_ns.min(now_ns));
+            .filter(|(_, stall)| now_ns < stall.since_ns + STALL_ELECTIONS_MAX * bounds.election_ns)
+            .min_by_key(|(_, stall)| stall.since_ns);
+        let since_ns = oldest.map_or(now_ns, |(_, stall)| stall.since_ns.min(now_ns));
         let was_waiting = self.awaited.is_some();
         self.may_wait = lock(&self.waits).total_ns() < TOTAL_ELECTIONS_MAX * bounds.election_ns;
         if !self.may_wait || now_ns < since_ns + threshold_ns {
@@ -65,9 +58,9 @@ impl Conductor {
             }
             return self.may_wait.then_some(since_ns + threshold_ns);
         }
-        if !was_waiting && let Some(stall) = oldest {
-            self.awaited = Some(stall.server);
-            self.log_wait(stall.server, "makes no progress, so the plan waits");
+        if !was_waiting && let Some((server, _)) = oldest {
+            self.awaited = Some(server);
+            self.log_wait(server, "makes no progress, so the plan waits");
         }
         // The conductor wakes slightly late, which must not leave a gap between two steps.
         let from_ns = if was_waiting { review_ns } else { now_ns };
@@ -87,39 +80,21 @@ impl Conductor {
     }
 }
 
-fn find_stalls(model: &ClusterModel) -> Vec<Stall> {
-    let health = model.health();
-    let mut stalls = Vec::new();
+/// Returns the stalls that must end, each with its learner, or else the leader or a running server.
+fn find_stalls(model: &ClusterModel) -> Vec<(ServerId, Stall)> {
     // Longer faults would turn a slow network into a partitioned one.
-    if health.slow_network.period.is_some() {
-        return stalls;
+    if model.health().slow_network.period.is_some() {
+        return Vec::new();
     }
-    let progress = model.progress();
-    let progress_ns = match model.servers().leader() {
-        Some(_) => progress.outstanding_since_ns(),
-        None => Some(progress.delivered_by.map_or(0, |source| source.at_ns)),
-    };
-    if let Some(progress_ns) = progress_ns
-        && let Some(healthy_ns) = health.must_commit_since()
-        && let Some(running) = model
-            .servers()
-            .iter()
-            .find(|server| server.role().is_some())
-    {
-        stalls.push(Stall {
-            since_ns: progress_ns.max(healthy_ns),
-            server: model.servers().leader().unwrap_or(running.id),
-        });
-    }
-    for (&id, learner) in &health.learners.all {
-        let must_join = model.deployment().desired.contains(id) && !learner.awaits_operator;
-        if must_join && !learner.interval.serves {
-            let advanced_ns = model.server(id).process.sync.advanced_ns;
-            stalls.push(Stall {
-                since_ns: learner.since_ns.max(advanced_ns),
-                server: id,
-            });
-        }
-    }
-    stalls
+    let servers = model.servers();
+    let running = servers.iter().find(|server| server.role().is_some());
+    let stalled = model.stalled();
+    servers
+        .leader()
+        .or(running.map(|server| server.id))
+        .zip(stalled.quorum)
+        .into_iter()
+        .chain(stalled.learners.clone())
+        .filter(|(_, stall)| stall.exemptions == ExemptionSet::NONE)
+        .collect()
 }
