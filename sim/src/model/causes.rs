@@ -75,6 +75,16 @@ impl Cause {
         }
     }
 
+    /// True if the cause may affect this server's process, its disk, or its links to a server that the
+    /// cause does not name.
+    pub fn may_affect(&self, server: u16) -> bool {
+        match self.kind {
+            CauseKind::Bootstrap => false,
+            CauseKind::Fault(Fault::PartitionBridge { .. } | Fault::Depose { .. }) => true,
+            _ => self.servers.is_empty() || self.servers.contains(&server),
+        }
+    }
+
     /// The planned duration of a fault.
     pub fn duration_ns(&self) -> u64 {
         self.healed_ns - self.start_ns

@@ -192,9 +192,14 @@ impl ServerModel {
     }
 
     fn report(&mut self, at_ns: u64, event: &Event) {
+        let leads =
+            self.led_epoch().is_some() || self.role() == Some(Role::Electing { leader: self.id });
         let reported = &mut self.process.reported;
         match *event {
             Event::Role(role) => {
+                if leads {
+                    reported.led_ns = Some(at_ns);
+                }
                 reported.role = Some(role);
                 if let Role::Electing { leader } = role {
                     reported.chosen = Some(leader);

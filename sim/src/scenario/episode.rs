@@ -10,7 +10,7 @@ use super::event_kind::Change;
 use super::feature::Feature;
 use super::io_errors::generate_error;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX};
-use super::operator::PlannedAction;
+use super::operator::{Action, PlannedAction};
 use super::operator_plan::{generate_action, names_servers};
 use super::profile::{PRODUCTION_TICK_MS, near_a_timeout};
 use super::triggers::interrupt_reconfigurations;
@@ -30,7 +30,9 @@ const CAUSES_MAX: u64 = 3;
 const BUSY_PERMILLE: u64 = 80;
 /// Share of the other episodes that begin with an operator action.
 const OPERATED_PERMILLE: u64 = 150;
-/// Share of the other episodes of an ensemble in which the leader's disk lags behind steady writes.
+/// Share of the other episodes of an ensemble in which the operator transfers the leadership.
+const TRANSFER_PERMILLE: u64 = 100;
+/// Share of the rest in which the leader's disk lags behind steady writes.
 const LEADER_DISK_PERMILLE: u64 = 150;
 /// Share of the remaining episodes of an ensemble in which the network stays slow.
 const SLOW_NETWORK_PERMILLE: u64 = 250;
@@ -51,6 +53,7 @@ enum Theme {
     /// Writes queue for most of the session timeout, and there is no fault.
     Busy,
     Action,
+    Transfer,
     LeaderDisk,
     SlowNetwork,
     FailoverAfterFault,
@@ -71,6 +74,8 @@ impl Theme {
             Theme::Busy
         } else if chance("operated episode", OPERATED_PERMILLE) {
             Theme::Action
+        } else if is_ensemble && chance("transfer", TRANSFER_PERMILLE) {
+            Theme::Transfer
         } else if is_ensemble && chance("leader's disk", LEADER_DISK_PERMILLE) {
             Theme::LeaderDisk
         } else if is_ensemble && chance("slow network", SLOW_NETWORK_PERMILLE) {
@@ -421,6 +426,7 @@ impl Script {
                 script.action = Some(action);
                 interrupt_reconfigurations(scenario, &[action])
             }
+            Theme::Transfer => return generator.transfer(),
             Theme::LeaderDisk => vec![generator.leader_disk_fault()],
             Theme::SlowNetwork => slow_network::generate(scenario, &mut generator.rng),
             Theme::FailoverAfterFault => generator.failover_after_fault(),
@@ -469,10 +475,12 @@ impl Script {
         script
     }
 
-    /// Drops the faults that cannot begin before this time.
+    /// Drops the faults and the action that cannot begin before this time.
     fn end_at(&mut self, end_ms: u64) {
         self.plan
             .retain(|planned| planned.at_ms + planned.delay_ms() < end_ms);
+        self.action
+            .take_if(|planned| planned.at_ms >= end_ms.max(1));
     }
 
     fn add(&mut self, at_ms: u64, parts: Vec<PlannedFault>) {
@@ -491,6 +499,23 @@ impl Generator<'_> {
     fn action(&mut self) -> PlannedAction {
         let action = generate_action(&mut self.rng, self.scenario.cluster);
         PlannedAction { at_ms: 0, action }
+    }
+
+    /// Generates a transfer of the leadership, which may begin during a fault of another follower.
+    fn transfer(&mut self) -> Script {
+        let mut followers = Vec::from_iter((1..self.scenario.cluster.voters).map(Target::Follower));
+        self.rng.shuffle(&mut followers);
+        let action = Action::Transfer {
+            target: followers[0],
+        };
+        let mut plan = Vec::new();
+        if followers.len() > 1 && self.rng.chance(500) {
+            let fault = self.server_fault(followers[1]);
+            plan.push(PlannedFault::new(0, self.duration_ms(), fault));
+        }
+        let at_ms = plan.first().map_or(0, |planned| self.time_after(planned));
+        let action = Some(PlannedAction { at_ms, action });
+        Script { action, plan }
     }
 
     /// Generates a fault that can always be injected. An outage of the network has several parts.

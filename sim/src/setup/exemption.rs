@@ -69,6 +69,14 @@ pub enum Exemption {
     /// A leader that is unhealthy, or whose disk lags, need not apply its own removal first.
     SlowRemovedLeader,
 
+    // An occasion ends before anything is due.
+    /// The fault phase has ended, so the conductor stops and starts servers outside of the plan.
+    AfterFaults,
+    /// The fault has ended before the deadline.
+    ShortFault,
+    /// The leader has not handed over to its successor.
+    AbandonedTransfer,
+
     // A session may outlive its timeout.
     /// A server that was unavailable reports activity that may be old.
     LateActivityReport,

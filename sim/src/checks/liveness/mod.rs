@@ -11,5 +11,4 @@ mod removed_leader_replies;
 mod slow_client_kept;
 mod stable_roles;
 mod timely_expiry;
-mod timely_failover;
 mod timely_response;

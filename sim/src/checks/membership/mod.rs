@@ -16,4 +16,3 @@ mod removed_server;
 mod rewrite_is_recorded;
 mod rollout_keeps_quorum;
 mod single_ensemble;
-mod succession;

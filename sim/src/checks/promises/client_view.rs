@@ -25,7 +25,7 @@ pub struct ClientView<'a> {
     pub lost: &'a [LostConnection],
     pub log: &'a CommittedLog,
     sessions: &'a Sessions,
-    /// The end of the fault phase. The conductor then stops and starts servers outside of the plan.
+    /// See [`faults_end_ns`].
     pub end_ns: u64,
     /// The exemption of a plan that leaves the fault model. A divergence after the history has none.
     pub rollback: ExemptionSet,
@@ -51,7 +51,7 @@ impl<'a> ClientView<'a> {
             lost: model.lost_connections(),
             log: model.log(),
             sessions: model.sessions(),
-            end_ns: (scenario.phases.warmup_ms + scenario.phases.faults_ms) * NS_PER_MS,
+            end_ns: faults_end_ns(scenario),
             rollback: Exemption::DiskRollback.when(leaves_fault_model),
         })
     }
@@ -77,40 +77,8 @@ impl<'a> ClientView<'a> {
             .any(|cause| matches!(cause.kind, CauseKind::Action(_)))
     }
 
-    /// The causes that may affect a client at `at_ns`, if it needs `notice_ms` to notice a dead
-    /// connection. A cause that interrupts the servers' recovery prolongs the earlier causes. One
-    /// that begins later does not, because it cannot keep the client from noticing them.
     pub fn causes_at(&self, at_ns: u64, notice_ms: u64) -> Vec<&'a Cause> {
-        let timing = &self.scenario.settings.timing;
-        // A failover is slower until the leader timeout has returned to its base.
-        let election_ns = election_ms_max(timing).max(silence_memory_ms(timing)) * NS_PER_MS;
-        let mut chain = Vec::new();
-        let mut recovered_ns = 0;
-        let mut settled_ns = 0;
-        for cause in self
-            .causes
-            .iter()
-            .take_while(|cause| cause.start_ns <= at_ns)
-        {
-            if recovered_ns < cause.start_ns && settled_ns < at_ns {
-                chain.clear();
-            }
-            let recovery_ns = match (&cause.kind, cause.severity()) {
-                (CauseKind::Bootstrap, _) | (_, Severity::Delay | Severity::Failover) => {
-                    election_ns
-                }
-                // A server may have to repair its files and be readmitted.
-                (_, Severity::Other) => 2 * election_ns,
-            };
-            recovered_ns = recovered_ns.max(cause.end_ns.saturating_add(recovery_ns));
-            settled_ns = match cause.kind {
-                CauseKind::Bootstrap => recovered_ns,
-                _ => recovered_ns.saturating_add(notice_ms * NS_PER_MS),
-            };
-            chain.push(cause);
-        }
-        chain.retain(|_| at_ns <= settled_ns);
-        chain
+        causes_at(self.scenario, self.causes, at_ns, notice_ms)
     }
 
     /// Cites the last frame of a connection, and what held for it at `at_ns`.
@@ -134,4 +102,44 @@ impl<'a> ClientView<'a> {
             Evidence::at(at_ns, source, moment.to_string()),
         ]
     }
+}
+
+/// The end of an episode's fault phase. The conductor then stops and starts servers outside of the plan.
+pub fn faults_end_ns(scenario: &Scenario) -> u64 {
+    (scenario.phases.warmup_ms + scenario.phases.faults_ms) * NS_PER_MS
+}
+
+/// The causes that may affect a client at `at_ns`, if it needs `notice_ms` to notice a dead
+/// connection. A cause that interrupts the servers' recovery prolongs the earlier causes. One
+/// that begins later does not, because it cannot keep the client from noticing them.
+pub fn causes_at<'a>(
+    scenario: &Scenario,
+    causes: &'a [Cause],
+    at_ns: u64,
+    notice_ms: u64,
+) -> Vec<&'a Cause> {
+    let timing = &scenario.settings.timing;
+    // A failover is slower until the leader timeout has returned to its base.
+    let election_ns = election_ms_max(timing).max(silence_memory_ms(timing)) * NS_PER_MS;
+    let mut chain = Vec::new();
+    let mut recovered_ns = 0;
+    let mut settled_ns = 0;
+    for cause in causes.iter().take_while(|cause| cause.start_ns <= at_ns) {
+        if recovered_ns < cause.start_ns && settled_ns < at_ns {
+            chain.clear();
+        }
+        let recovery_ns = match (&cause.kind, cause.severity()) {
+            (CauseKind::Bootstrap, _) | (_, Severity::Delay | Severity::Failover) => election_ns,
+            // A server may have to repair its files and be readmitted.
+            (_, Severity::Other) => 2 * election_ns,
+        };
+        recovered_ns = recovered_ns.max(cause.end_ns.saturating_add(recovery_ns));
+        settled_ns = match cause.kind {
+            CauseKind::Bootstrap => recovered_ns,
+            _ => recovered_ns.saturating_add(notice_ms * NS_PER_MS),
+        };
+        chain.push(cause);
+    }
+    chain.retain(|_| at_ns <= settled_ns);
+    chain
 }

@@ -150,6 +150,18 @@ impl Episode {
     }
 }
 
+/// An episode without clients, in which server 1 has led all voters for 40 s.
+pub fn settled_episode(invariant: Invariant, voters: u16) -> Script {
+    let mut script = Script::checking_in(invariant, |scenario| {
+        scenario.cluster.voters = voters;
+        scenario.settings.kind = Kind::Episode;
+        scenario.phases.faults_ms = 300_000;
+    });
+    script.elect(1, 1, &Vec::from_iter(2..=voters));
+    script.wait_s(40);
+    script
+}
+
 fn to_ns(seconds: u64) -> u64 {
     1_000 * seconds * NS_PER_MS
 }
