@@ -90,7 +90,7 @@ invariants! {
     GaplessSegment(FaultModel, "a new log segment omits no committed transaction before a committed record", "a recovery that copies the records around a corrupt one"),
     FilesComplete(Always, "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     RepairNeedsQuorum(Always, "a server repairs missing or corrupt files only once a quorum without it has responded to a leader since its start", "a repair that trusts a leader whose quorum is gone"),
-    BoundedDisk(Always, "a server's disk usage is bounded, and its log reaches back to the oldest snapshot that it must retain", "old logs or snapshots that are not deleted, or a log segment that is deleted too early"),
+    BoundedDisk(Always, "a server's disk usage is bounded, and its log reaches back to the oldest snapshot that it must retain", "old logs or snapshots that are not deleted, or that are deleted too early"),
 
     // CPU time.
     Termination(Always, "every step ends, and every task eventually waits", "a loop or a recursion that makes no progress"),

@@ -114,6 +114,7 @@ impl ClusterModel {
             } => {
                 let disk = &mut self.servers[server].disk;
                 disk.is_corrupt = true;
+                disk.was_damaged = true;
                 disk.has_lost_log |= has_lost_log;
             }
             Fact::DiskRepaired(server) => self.servers[server].disk.is_corrupt = false,

@@ -2,13 +2,12 @@
 
 use super::file_writes::FileWrites;
 use super::observation::{Fact, Observation};
-use crate::scenario::LOG_PREFIX;
 use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::{
-    DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event, Zxid,
+    DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
 };
 use gamekeeper_core::server::{Input, Output};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 /// More free space than any run needs.
 const FREE_BYTES_AMPLE: u64 = 1 << 32;
@@ -22,15 +21,18 @@ pub struct DiskHistory {
     pub has_lost_log: bool,
     /// The disk has reported little free space at some time.
     pub was_limited: bool,
-    /// The snapshot that recovery loaded the last time that it found the log corrupt.
-    pub repaired_from: Option<Zxid>,
+    /// The current disk has been corrupted, or has failed a read, at some time.
+    pub was_damaged: bool,
     pub writes: FileWrites,
 }
 
 impl DiskHistory {
     pub(super) fn apply(&mut self, seen: &Observation<'_>, io: &DiskIo) {
         match seen.fact {
-            Fact::Input(Input::Disk(_)) => self.was_limited |= io.is_limited(),
+            Fact::Input(Input::Disk(_)) => {
+                self.was_limited |= io.is_limited();
+                self.was_damaged |= io.has_failed_read;
+            }
             Fact::LogWritten(write) => self.writes.record(seen.by(), write.op),
             Fact::Executing(Output::Disk(request)) => self.writes.record(seen.by(), &request.op),
             Fact::Event(Event::Notice(Notice::Corruption(site))) => {
@@ -52,44 +54,10 @@ pub struct DiskIo {
     snapshot: VecDeque<DiskToken>,
     directory_syncs: BTreeSet<DiskToken>,
     has_failed_directory_sync: bool,
+    reads: BTreeSet<DiskToken>,
+    has_failed_read: bool,
     /// The free space that the disk reported last.
     free_bytes: Option<u64>,
-    pub headers: HeaderReads,
-}
-
-/// One process's reads of the headers of log segments.
-#[derive(Default)]
-pub struct HeaderReads {
-    outstanding: BTreeMap<DiskToken, String>,
-    /// For each segment, the number of reads that have failed since the last successful one.
-    failures: BTreeMap<String, u32>,
-}
-
-impl HeaderReads {
-    /// True if a read of this segment's header has failed, and so has every retry. A server must retry.
-    pub fn is_unreadable(&self, segment: &str) -> bool {
-        self.failures.get(segment).is_some_and(|count| *count > 1)
-    }
-
-    fn submit(&mut self, request: &DiskRequest) {
-        if let DiskOp::Read { file, offset, .. } = &request.op
-            && *offset == 0
-            && file.starts_with(LOG_PREFIX)
-        {
-            self.outstanding.insert(request.token, file.clone());
-        }
-    }
-
-    fn complete(&mut self, done: &DiskDone) {
-        let Some(file) = self.outstanding.remove(&done.token) else {
-            return;
-        };
-        if done.result.is_ok() {
-            self.failures.remove(&file);
-        } else {
-            *self.failures.entry(file).or_default() += 1;
-        }
-    }
 }
 
 impl DiskIo {
@@ -128,7 +96,9 @@ impl DiskIo {
     }
 
     fn submit(&mut self, now_ns: u64, request: &DiskRequest) {
-        self.headers.submit(request);
+        if matches!(request.op, DiskOp::Read { .. }) {
+            self.reads.insert(request.token);
+        }
         if matches!(request.op, DiskOp::SyncDir) {
             self.directory_syncs.insert(request.token);
         }
@@ -148,7 +118,9 @@ impl DiskIo {
     }
 
     fn complete(&mut self, now_ns: u64, done: &DiskDone) {
-        self.headers.complete(done);
+        if self.reads.remove(&done.token) {
+            self.has_failed_read |= matches!(done.result, Err(DiskError::Io));
+        }
         if let Ok(DiskValue::Space(space)) = done.result {
             self.free_bytes = Some(space.data.free_bytes);
         }

@@ -13,7 +13,7 @@ use super::views::{DiskView, ProcessSetup};
 use crate::scenario::HealthProbe;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::memory::Usage;
-use gamekeeper_core::base::{Event, Mono, Probe, ServerId, Zxid};
+use gamekeeper_core::base::{Event, Mono, ServerId, Zxid};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::server::{Input, Output, ServerConfig};
 use gamekeeper_io::time::NS_PER_S;
@@ -66,8 +66,6 @@ pub struct Reported {
     pub configured_ns: u64,
     /// The process has logged that its digest differs from the leader's.
     pub has_logged_mismatch: bool,
-    /// The recovery in progress has discarded a corrupt log that the snapshot covers.
-    pub(super) has_restarted_log: bool,
 }
 
 /// The end of the latest complete step.
@@ -148,9 +146,6 @@ impl Process {
             | Fact::Output(_, Output::Halt { .. })
             | Fact::ReachedCrashPoint => self.is_stopping = true,
             Fact::Event(Event::Halted { .. }) => self.is_exiting = true,
-            Fact::Event(Event::Probe(Probe::LogRestarted)) => {
-                self.reported.has_restarted_log = true
-            }
             Fact::Killed => {
                 self.reported.role = None;
                 self.reported.applied = None;

@@ -5,13 +5,12 @@ use super::disk::DiskHistory;
 use super::observation::{Fact, Observation};
 use super::process::Process;
 use crate::setup::deployment::Deployment;
-use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
+use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, Limit, Offender, ServerId};
 use gamekeeper_core::server::Output;
 use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_reports::rundir::normalize;
 use std::fmt;
-use std::mem::take;
 use std::ops::{Index, IndexMut};
 
 pub struct Servers {
@@ -179,6 +178,7 @@ impl ServerModel {
 
     /// Forgets what concerns only the disk that has been replaced.
     pub(super) fn replace_disk(&mut self) {
+        self.disk.was_damaged = false;
         self.has_served = false;
         self.halted = None;
     }
@@ -209,16 +209,7 @@ impl ServerModel {
                     self.has_served = true;
                 }
             }
-            Event::Recovered {
-                snapshot,
-                condition,
-                ..
-            } => {
-                if take(&mut reported.has_restarted_log)
-                    || matches!(condition, DiskCondition::Corrupt { .. })
-                {
-                    self.disk.repaired_from = Some(snapshot);
-                }
+            Event::Recovered { snapshot, .. } => {
                 reported.applied = Some(snapshot);
                 reported.digest = None;
             }

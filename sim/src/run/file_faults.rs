@@ -210,14 +210,15 @@ impl ServerFaults for FileFaults {
     }
 
     fn corrupted(&mut self, server: u16, corruption: Corruption) {
-        if corruption == Corruption::Replace {
-            self.corruption_sites.remove(&server);
-            self.stream.report(Fact::DiskReplaced(ServerId(server)));
-        }
         self.stream.report(Fact::DiskCorrupted {
             server: ServerId(server),
             has_lost_log: corruption == Corruption::LoseLog,
         });
+        // This comes last, because the new disk has no damage.
+        if corruption == Corruption::Replace {
+            self.corruption_sites.remove(&server);
+            self.stream.report(Fact::DiskReplaced(ServerId(server)));
+        }
     }
 
     fn has_corruption(&self, server: u16, disk: &DiskControl) -> bool {

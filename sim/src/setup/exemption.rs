@@ -157,10 +157,8 @@ pub enum Exemption {
     SnapshotDelayed,
     /// A server whose disk was ever low needs to retain only its newest snapshot.
     DiskWasLow,
-    /// The log may start at the snapshot from which the server recovered after corruption.
-    RepairedLog,
-    /// Recovery could not read a segment's header, so the earlier segments stay until that one is obsolete.
-    UnreadableHeader,
+    /// The disk has been corrupted or has failed a read, so the search of the store checks its segments.
+    DamagedDisk,
     /// The disk was within its bounds only at the second attempt.
     PurgeInFlight,
     /// A server measures its free space only after the operations of its snapshot.

@@ -1,5 +1,5 @@
-//! `BoundedDisk`: the disk usage of a server does not grow without bound, and its log reaches back
-//! to the oldest snapshot that it must retain.
+//! `BoundedDisk`: the disk usage of a server does not grow without bound, and it retains its snapshots
+//! and their log.
 //!
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
@@ -8,7 +8,7 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
-use crate::model::retention::{DiskFaults, find_unpurged};
+use crate::model::retention::find_unpurged;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 
 #[derive(Default)]
@@ -25,35 +25,15 @@ impl Check for BoundedDisk {
         let Fact::DiskInspected { may_purge } = seen.fact else {
             return;
         };
-        let server = model.server(seen.server());
         let sizes = &model.scenario().settings.sizes;
-        let find = |faults| find_unpurged(sizes, server.process.disk(), faults);
-        let none = DiskFaults::default();
-        let found = find(none);
-        let mut exemptions = ExemptionSet::NONE;
-        if found.is_some() {
-            let DiskFaults {
-                was_limited,
-                repaired_from,
-                headers,
-            } = DiskFaults::of(server);
-            let explains = |faults| find(faults).is_none();
-            exemptions = Exemption::DiskWasLow.when(explains(DiskFaults {
-                was_limited,
-                ..none
-            })) | Exemption::RepairedLog.when(explains(DiskFaults {
-                repaired_from,
-                ..none
-            })) | Exemption::UnreadableHeader
-                .when(explains(DiskFaults { headers, ..none }));
-            if exemptions == ExemptionSet::NONE {
-                exemptions = Exemption::PurgeInFlight.when(may_purge);
-            }
-        }
+        let found = find_unpurged(sizes, model.server(seen.server()));
+        let exemptions = found.as_ref().map_or(ExemptionSet::NONE, |unpurged| {
+            unpurged.exemptions | Exemption::PurgeInFlight.when(may_purge)
+        });
         findings.forbid_unless(
             Invariant::BoundedDisk,
             exemptions,
-            found.map(|excess| seen.cite(format!("keeps {excess}"))),
+            found.map(|unpurged| seen.cite(format!("keeps {}", unpurged.what))),
         );
     }
 }
@@ -62,8 +42,7 @@ impl Check for BoundedDisk {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::event::DiskCondition;
-    use gamekeeper_core::base::{DiskDone, DiskError, DiskOp, DiskToken, DiskValue, Zxid};
+    use gamekeeper_core::base::{DiskDone, DiskError, DiskOp, DiskToken, ServerId, Zxid};
     use gamekeeper_core::server::{Input, Output};
 
     /// Server 1 retains two snapshots, at zxids 5 and 6.
@@ -95,7 +74,7 @@ mod tests {
                 "6 temporary files",
             ),
             (files(&["corrupt.log.1"]), "although it has caught up"),
-            (files(&["snap.1.4", "snap.1.3", "snap.1.2"]), "5 snapshots"),
+            (files(&["snap.1.4", "snap.1.3"]), "4 snapshots"),
             (files(&["snap.0.4"]), "superseded"),
             (
                 [5, 4, 3].map(|zxid| write_log(Zxid(zxid), b"")).into(),
@@ -130,47 +109,70 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_header_excuses_earlier_segments_while_a_snapshot_needs_its_own() {
-        let inspect_after_reads = |end: u64, results: &[Result<DiskValue, DiskError>]| {
-            let mut script = purged();
-            script.emit(1, &[2, 3, end].map(|zxid| write_log(Zxid(zxid), b"")));
-            script.emit(1, &[segment_after(end)]);
-            for result in results.iter().cloned() {
-                let read = DiskOp::Read {
-                    file: segment_of(Zxid(end)),
-                    offset: 0,
-                    len: 96,
-                };
-                script.emit(1, &[disk_op(read)]);
-                let token = DiskToken(1);
-                script.step(1, Input::Disk(DiskDone { token, result }), &[]);
-            }
+    fn server_with_too_few_snapshots_must_not_have_purged_its_log() {
+        let with_log_after = |base| {
+            let mut script = Script::checking(Invariant::BoundedDisk);
+            script.emit(1, &files(&["snap.1.6", "snap.1.7.0.tmp"]));
+            script.emit(1, &[segment_after(base)]);
             inspect(&mut script);
             script
         };
-        let header = DiskValue::Bytes(vec![0; 96].into());
-        let reads = [Err(DiskError::Io), Err(DiskError::Io), Ok(header)];
-        let not_retried = &reads[..1];
-        let failed = &reads[..2];
-        inspect_after_reads(6, failed)
-            .assert_exempt(Invariant::BoundedDisk, Exemption::UnreadableHeader);
-        inspect_after_reads(5, failed).assert_violates(Invariant::BoundedDisk);
-        inspect_after_reads(6, not_retried).assert_violates(Invariant::BoundedDisk);
-        inspect_after_reads(6, &reads).assert_violates(Invariant::BoundedDisk);
+        with_log_after(0).assert_holds(Invariant::BoundedDisk);
+        // The snapshot may have come from the leader.
+        with_log_after(6).assert_holds(Invariant::BoundedDisk);
+        with_log_after(4).assert_violates(Invariant::BoundedDisk);
+    }
+
+    fn corrupt(script: &mut Script) {
+        script.report(Fact::DiskCorrupted {
+            server: ServerId(1),
+            has_lost_log: false,
+        });
+    }
+
+    fn fail(script: &mut Script, op: DiskOp) {
+        script.emit(1, &[disk_op(op)]);
+        let token = DiskToken(1);
+        let result = Err(DiskError::Io);
+        script.step(1, Input::Disk(DiskDone { token, result }), &[]);
+    }
+
+    fn leak_segments(fault: impl FnOnce(&mut Script)) -> Script {
+        let mut script = purged();
+        fault(&mut script);
+        script.emit(1, &[3, 4].map(|zxid| write_log(Zxid(zxid), b"")));
+        inspect(&mut script);
+        script
     }
 
     #[test]
-    fn repaired_log_may_start_at_the_snapshot_of_the_repair() {
-        let mut script = purged();
-        script.recover(1, |found| {
-            found.snapshot = Zxid(6);
-            found.condition = DiskCondition::Corrupt { mark: Zxid(7) };
-        });
-        script.emit(1, &[segment_after(6)]);
-        inspect(&mut script);
-        script.assert_exempt(Invariant::BoundedDisk, Exemption::RepairedLog);
-        script.emit(1, &[segment_after(7)]);
-        inspect(&mut script);
-        script.assert_violates(Invariant::BoundedDisk);
+    fn damage_excuses_only_segments() {
+        let read = DiskOp::Read {
+            file: "log.1".into(),
+            offset: 0,
+            len: 96,
+        };
+        for mut script in [
+            leak_segments(corrupt),
+            leak_segments(|script| fail(script, read)),
+        ] {
+            script.assert_exempt(Invariant::BoundedDisk, Exemption::DamagedDisk);
+            script.emit(1, &files(&["snap.0.4"]));
+            inspect(&mut script);
+            script.assert_violates(Invariant::BoundedDisk);
+        }
+    }
+
+    #[test]
+    fn low_space_other_errors_and_the_damage_of_an_earlier_disk_excuse_no_leak() {
+        leak_segments(|script| script.step(1, free_space(1_000), &[]))
+            .assert_violates(Invariant::BoundedDisk);
+        leak_segments(|script| fail(script, DiskOp::SyncDir))
+            .assert_violates(Invariant::BoundedDisk);
+        let replace = |script: &mut Script| {
+            corrupt(script);
+            script.report(Fact::DiskReplaced(ServerId(1)));
+        };
+        leak_segments(replace).assert_violates(Invariant::BoundedDisk);
     }
 }

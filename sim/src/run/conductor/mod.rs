@@ -17,13 +17,13 @@ use super::operator::{Controls, Operator};
 use super::stream::Stream;
 use super::trigger_events::TriggerEvents;
 use crate::model::observation::{Fact, Retransmission, Route, Tick};
-use crate::model::retention::{DiskFaults, find_unpurged};
+use crate::model::retention::find_unpurged;
 use crate::scenario::{
     self, Delays, Divergence, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max,
     session_margin_ms,
 };
 use crate::setup::config;
-use crate::setup::exemption::Exemption;
+use crate::setup::exemption::{Exemption, ExemptionSet};
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
 use gamekeeper_core::base::ServerId;
@@ -321,9 +321,8 @@ impl Conductor {
 
     fn is_purged(&self, server: ServerId) -> bool {
         let model = self.stream.model();
-        let faults = DiskFaults::of(model.server(server));
-        let sizes = &self.scenario.settings.sizes;
-        find_unpurged(sizes, &self.disk(server), faults).is_none()
+        find_unpurged(&self.scenario.settings.sizes, model.server(server))
+            .is_none_or(|unpurged| unpurged.exemptions != ExemptionSet::NONE)
     }
 
     pub(super) fn fault_counts(&self) -> FaultCounts {

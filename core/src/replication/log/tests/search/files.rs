@@ -11,6 +11,7 @@ pub const RECORD_MAGIC: &[u8] = b"1RKG";
 const RECORD_ALIGNMENT: usize = 8;
 const RECORD_ZXID_AT: usize = 8;
 const SEGMENT_FOLLOWS_AT: usize = 32;
+const SEGMENT_BASE_AT: usize = 48;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
@@ -143,7 +144,7 @@ pub fn check_retention(disk: &TestDisk, snapshots_kept: usize) -> Verdict {
     Ok(())
 }
 
-/// Checks that every segment of an idle, undamaged store belongs to the log.
+/// Checks that every segment of an idle store belongs to the log.
 pub fn check_chain(disk: &TestDisk) -> Verdict {
     for pair in Kind::Segment.select(&disk.listing()).windows(2) {
         let follows = read_u64(&disk.bytes(&pair[1]), SEGMENT_FOLLOWS_AT);
@@ -151,6 +152,25 @@ pub fn check_chain(disk: &TestDisk) -> Verdict {
             follows.is_some_and(|id| has_number(&pair[0], id)),
             "obsolete segments are deleted",
             pair
+        );
+    }
+    Ok(())
+}
+
+/// Checks that an idle store with all its snapshots has deleted the segments that precede the oldest.
+pub fn check_purge(disk: &TestDisk, snapshots_kept: usize) -> Verdict {
+    let listing = disk.listing();
+    let snapshots = Kind::Snapshot.select(&listing);
+    let segments = Kind::Segment.select(&listing);
+    if snapshots.len() == snapshots_kept
+        && let Some(second) = segments.get(1)
+    {
+        let (_, zxid) = snapshots[0].rsplit_once('.').expect("the name has a zxid");
+        let oldest = u64::from_str_radix(zxid, 16).ok();
+        require!(
+            read_u64(&disk.bytes(second), SEGMENT_BASE_AT) >= oldest,
+            "segments that no snapshot needs are deleted",
+            listing
         );
     }
     Ok(())

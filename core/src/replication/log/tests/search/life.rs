@@ -197,7 +197,7 @@ impl<'a> Life<'a> {
             self.serve(rng.fork())?;
         }
         if self.crash == Crash::WhenIdle {
-            self.settle()?;
+            self.settle(rng.fork())?;
         }
         Ok(())
     }
@@ -332,7 +332,7 @@ impl<'a> Life<'a> {
     }
 
     /// Ends the faults, and checks that the store finishes its work and leaks nothing.
-    fn settle(&mut self) -> Verdict {
+    fn settle(&mut self, mut rng: Prng) -> Verdict {
         let process = &mut self.process;
         process.recorder.note(|| "  the faults end".into());
         process.machine.limit_space(u64::MAX);
@@ -343,6 +343,11 @@ impl<'a> Life<'a> {
                 && !process.store.snapshot_busy()
                 && !process.is_full
         })?;
+        // A segment with a bad header, and those before it, may stay while a snapshot needs it.
+        let may_hide_segments = process.machine.was_ever_damaged || process.has_failed_read;
+        if may_hide_segments && process.phase == Phase::Running {
+            self.workload.renew_snapshots(process, &mut rng)?;
+        }
         process.keep_reserve()?;
         let end = process.now.plus_ms(IDLE_MS);
         process.run_until(|process| process.now >= end)?;
@@ -362,9 +367,8 @@ impl<'a> Life<'a> {
         );
         machine.promises.expect_commit_index();
         machine.is_settled = true;
-        if !machine.was_ever_damaged {
-            files::check_chain(&machine.disk)?;
-        }
+        files::check_chain(&machine.disk)?;
+        files::check_purge(&machine.disk, machine.config.snapshots_kept)?;
         files::check_retention(&machine.disk, machine.config.snapshots_kept)
     }
 }

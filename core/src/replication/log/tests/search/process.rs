@@ -54,6 +54,7 @@ pub struct Process<'a> {
     pub event_count: usize,
     /// True if a damaged snapshot may remain, and later count as a retained one.
     pub has_failed_removal: bool,
+    pub has_failed_read: bool,
     lanes: [Lane; LANES],
     may_stop: bool,
     has_written: bool,
@@ -87,6 +88,7 @@ impl<'a> Process<'a> {
             is_full: false,
             event_count: 0,
             has_failed_removal: false,
+            has_failed_read: false,
             lanes: Default::default(),
             may_stop: false,
             has_written: false,
@@ -213,6 +215,7 @@ impl<'a> Process<'a> {
         if let Some(fault) = fault {
             disk.faults.insert(disk.executed, fault);
             self.read_errors += u32::from(matches!(op, DiskOp::Read { .. }));
+            self.has_failed_read |= self.read_errors > 0;
         }
         let result = disk.execute(&op);
         if is_write(&op) && !self.has_written {

@@ -118,6 +118,26 @@ impl Workload {
         self.abort_install(process)
     }
 
+    /// Replaces all retained snapshots of an idle store. There must be no more faults.
+    pub fn renew_snapshots(&mut self, process: &mut Process, rng: &mut Prng) -> Verdict {
+        let is_idle = |process: &Process| {
+            process.machine.promises.is_all_durable() && !process.store.snapshot_busy()
+        };
+        if process.machine.promises.last_epochs().incarnation.is_none() {
+            save_epochs(process, rng)?;
+            process.run_until(is_idle)?;
+        }
+        for _ in 0..process.machine.config.snapshots_kept {
+            self.append(process, rng)?;
+            let state = process.machine.promises.last();
+            commit_up_to(process, state);
+            self.begin_snapshot(state, process, rng)?;
+            self.end_snapshot(process)?;
+            process.run_until(is_idle)?;
+        }
+        Ok(())
+    }
+
     /// Appends entries. They may reuse the zxids of removed entries, with other payloads.
     fn append(&self, process: &mut Process, rng: &mut Prng) -> Verdict {
         for _ in 0..=rng.log_uniform(8) {
@@ -239,13 +259,17 @@ fn commit(process: &mut Process, rng: &mut Prng) -> LogState {
     } else {
         choose_state(process, rng)
     };
+    commit_up_to(process, state);
+    state
+}
+
+fn commit_up_to(process: &mut Process, state: LogState) {
     process
         .recorder
         .note(|| format!("  Commit up to {:?}", state.zxid));
     process.machine.committed = state.zxid;
     process.machine.promises.commit(state.zxid);
     process.store.set_committed(state.zxid, process.now);
-    state
 }
 
 fn truncate(process: &mut Process, rng: &mut Prng) -> Verdict {
