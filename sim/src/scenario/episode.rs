@@ -23,6 +23,10 @@ use gamekeeper_runner::scenario::{INTENSITY_NORMAL, MS_MAX, ScenarioFile};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 
+/// One in this many consecutive seeds is an episode with only a failure of the leader. By chance alone,
+/// a short sweep would miss some kinds of failure.
+const FAILOVER_PERIOD: u64 = 11;
+/// Share of the other seeds that are storms.
 const STORM_PERMILLE: u64 = 550;
 /// Maximum number of faults and actions.
 const CAUSES_MAX: u64 = 3;
@@ -52,6 +56,7 @@ const ANY_FAULT_PERMILLE: u64 = 400;
 enum Theme {
     /// Writes queue for most of the session timeout, and there is no fault.
     Busy,
+    Failover,
     Action,
     Transfer,
     LeaderDisk,
@@ -72,6 +77,8 @@ impl Theme {
         };
         if scenario.settings.has(Feature::Bursts) {
             Theme::Busy
+        } else if is_ensemble && scheduled_failure(scenario.seed).is_some() {
+            Theme::Failover
         } else if chance("operated episode", OPERATED_PERMILLE) {
             Theme::Action
         } else if is_ensemble && chance("transfer", TRANSFER_PERMILLE) {
@@ -97,7 +104,24 @@ pub(super) fn is_generated(scenario: &Scenario, file: &ScenarioFile, seed: u64) 
     !keys.iter().any(|key| file.has_key(key))
         && !scenario.settings.faults_wait
         && scenario.intensity_permille == INTENSITY_NORMAL
-        && !fork(seed, "episode").chance(STORM_PERMILLE)
+        && (scheduled_failure(scenario.seed).is_some()
+            || !fork(seed, "episode").chance(STORM_PERMILLE))
+}
+
+/// Returns the failure of the leader whose turn it is with this seed, if any.
+fn scheduled_failure(seed: u64) -> Option<Fault> {
+    let target = Target::Leader;
+    let kill = |mode| Fault::Kill { target, mode };
+    let isolate = |direction| Fault::Isolate { target, direction };
+    let failures = [
+        kill(KillMode::Crash),
+        kill(KillMode::PowerLoss),
+        Fault::Pause { target },
+        isolate(Direction::In),
+        isolate(Direction::Out),
+    ];
+    let turn = seed / FAILOVER_PERIOD % failures.len() as u64;
+    (seed % FAILOVER_PERIOD == FAILOVER_PERIOD - 1).then(|| failures[turn as usize].clone())
 }
 
 /// True if an episode can have this feature, because it adds no faults or load to the script.
@@ -115,7 +139,9 @@ pub(super) fn generate_features(
     use Feature::*;
     // The length of a busy episode's queue depends on all of these.
     let keys = "cluster disk network operator peer_links plan sizes timing workloads";
-    if !keys.split(' ').any(|key| file.has_key(key)) && fork(seed, "busy").chance(BUSY_PERMILLE) {
+    let is_open =
+        !keys.split(' ').any(|key| file.has_key(key)) && scheduled_failure(seed).is_none();
+    if is_open && fork(seed, "busy").chance(BUSY_PERMILLE) {
         return vec![SlowFsync, Bursts];
     }
     let profiles: [(u64, &[Feature]); 7] = [
@@ -142,7 +168,12 @@ pub(super) fn generate_ensemble(
         return generate_busy_ensemble(scenario, rng);
     }
     if !names_servers(scenario, file) {
-        scenario.cluster.voters = [1, 3, 5][rng.weighted(&[3, 5, 4])];
+        let sole_weight = if scheduled_failure(scenario.seed).is_some() {
+            0
+        } else {
+            3
+        };
+        scenario.cluster.voters = [1, 3, 5][rng.weighted(&[sole_weight, 5, 4])];
         scenario.cluster.observers = rng.chance(150).into();
         scenario.cluster.spares = (Theme::of(scenario) == Theme::Action).into();
         file.restore(scenario);
@@ -421,6 +452,10 @@ impl Script {
         let theme = Theme::of(scenario);
         script.plan = match theme {
             Theme::Busy => Vec::new(),
+            Theme::Failover => {
+                let failure = scheduled_failure(scenario.seed).expect("the theme has a failure");
+                vec![generator.outlast_failover(0, failure)]
+            }
             Theme::Action => {
                 let action = generator.action();
                 script.action = Some(action);
@@ -569,8 +604,14 @@ impl Generator<'_> {
             _ => Fault::Isolate { target, direction },
         };
         let at_ms = end_ms(&plan) + self.rng.range(1, silence_memory_ms(timing));
-        plan.push(PlannedFault::new(at_ms, self.duration_ms(), failure));
+        plan.push(self.outlast_failover(at_ms, failure));
         plan
+    }
+
+    /// Plans a failure of the leader that lasts beyond the deadline of the failover.
+    fn outlast_failover(&mut self, at_ms: u64, failure: Fault) -> PlannedFault {
+        let for_ms_min = 2 * Delays::of(self.scenario).failover_ms();
+        PlannedFault::new(at_ms, self.duration_ms().max(for_ms_min), failure)
     }
 
     /// Generates a hung disk, or one that makes progress but falls behind.

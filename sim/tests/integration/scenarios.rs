@@ -3,7 +3,7 @@
 use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
-use gamekeeper_runner::plan::{Fault, FaultKind, Target};
+use gamekeeper_runner::plan::{Direction, Fault, FaultKind, KillMode, Target};
 use gamekeeper_runner::scenario::Link;
 use gamekeeper_runner::shrink::{Limit, RUNS_MAX, Shrunk, shrink};
 use gamekeeper_sim::Gamekeeper;
@@ -360,13 +360,13 @@ fn most_storms_have_an_operator_and_every_size_occurs() {
 }
 
 #[test]
-fn most_seeds_are_storms_and_episodes_have_dozens_of_clients() {
+fn half_of_the_seeds_are_storms_and_episodes_have_dozens_of_clients() {
     let episodes = Vec::from_iter(
         (0..1000)
             .map(|seed| generate(seed, INTENSITY_NORMAL).settings)
             .filter(|settings| settings.kind == Kind::Episode),
     );
-    assert!((400..500).contains(&episodes.len()));
+    assert!((450..550).contains(&episodes.len()));
     for episode in episodes
         .iter()
         .filter(|episode| !episode.has(Feature::Bursts))
@@ -392,6 +392,38 @@ fn every_episode_has_a_fault_an_action_or_busy_clients() {
             has_cause || is_busy || settings.kind == Kind::Storm,
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn any_250_seeds_have_four_episodes_with_only_each_failure_of_a_leader() {
+    let target = Target::Leader;
+    let kill = |mode| Fault::Kill { target, mode };
+    let isolate = |direction| Fault::Isolate { target, direction };
+    let only_fault = |seed| {
+        let scenario = generate(seed, INTENSITY_NORMAL);
+        let is_alone = scenario.settings.kind == Kind::Episode
+            && scenario.cluster.voters >= 3
+            && scenario.settings.operator.plan.is_empty()
+            && scenario.plan.len() == 1;
+        is_alone.then(|| scenario.plan[0].fault.clone())
+    };
+    let faults = Vec::from_iter((50_500_000..50_500_400).map(only_fault));
+    for failure in [
+        kill(KillMode::Crash),
+        kill(KillMode::PowerLoss),
+        Fault::Pause { target },
+        isolate(Direction::In),
+        isolate(Direction::Out),
+    ] {
+        for window in faults.windows(250) {
+            let count = window
+                .iter()
+                .flatten()
+                .filter(|fault| **fault == failure)
+                .count();
+            assert!(count >= 4, "{failure:?}");
+        }
     }
 }
 
