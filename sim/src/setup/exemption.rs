@@ -34,7 +34,7 @@ pub enum Exemption {
     // What clients observe of a fault.
     /// A fault may have held the frame between the server and its client.
     DelayedFrame,
-    /// The fault has stopped the client's own server.
+    /// The fault has stopped the server itself, or the client's own server.
     OwnServerStopped,
     /// Another fault or action began before the ensemble had settled.
     OverlappingFaults,
@@ -74,6 +74,8 @@ pub enum Exemption {
     AfterFaults,
     /// The fault has ended before the deadline.
     ShortFault,
+    /// An isolated server may queue handshakes until it has rejected one.
+    QueuedHandshake,
     /// The leader has not handed over to its successor.
     AbandonedTransfer,
 

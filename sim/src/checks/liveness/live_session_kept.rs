@@ -10,6 +10,7 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::sessions::{Session, Tenure};
 use crate::model::source::EventSource;
 use crate::record::cluster_state::with_cluster_state;
+use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::{Epoch, Event, SessionId};
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ impl Check for LiveSessionKept {
                         .entry(id)
                         .or_default()
                         .insert(epoch, violation);
+                } else {
+                    findings.count(Invariant::LiveSessionKept, Exemption::Unavailable.into());
                 }
             }
             Fact::Committed(commit) if commit.ends_session() => {

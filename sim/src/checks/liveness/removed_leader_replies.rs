@@ -9,7 +9,7 @@ use crate::model::observation::{Fact, FactKind, Observation, Tick};
 use crate::model::servers::ServerModel;
 use crate::model::source::EventSource;
 use crate::record::cluster_state::with_cluster_state;
-use crate::setup::exemption::{Exemption, ExemptionSet};
+use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::{Event, Zxid};
 use gamekeeper_io::time::NS_PER_MS;
 
@@ -29,10 +29,19 @@ impl Check for RemovedLeaderReplies {
             Fact::Event(&Event::Delivered { zxid, .. }) => {
                 let is_first = progress.delivered == zxid && progress.delivered_by == seen.source();
                 if is_first
-                    && removed_at(model.server(seen.server())) == Some(zxid)
-                    && model.servers().leader() == Some(seen.server())
+                    && let Some(ensemble) = model.ensembles().of(seen.server())
+                    && let Some(proposer) = ensemble.leaders.get(&zxid.epoch())
+                    && let Some(last) = &model.process(seen).reported.configuration
+                    && last.zxid == zxid
+                    && last.member(proposer.server).is_none()
                 {
-                    findings.count(Invariant::RemovedLeaderReplies, ExemptionSet::NONE);
+                    // The next tick judges a leader that another server has overtaken.
+                    let is_deposed =
+                        model.servers().leadership() != Some((proposer.server, zxid.epoch()));
+                    if is_deposed || proposer.server == seen.server() {
+                        let exemptions = Exemption::SlowRemovedLeader.when(is_deposed);
+                        findings.count(Invariant::RemovedLeaderReplies, exemptions);
+                    }
                 }
             }
             Fact::Tick(tick) => {
@@ -102,6 +111,18 @@ mod tests {
     fn leader_applies_its_removal_first() {
         removes_leader(1, 900).assert_holds(Invariant::RemovedLeaderReplies);
         removes_leader(2, 900).assert_violates(Invariant::RemovedLeaderReplies);
+    }
+
+    #[test]
+    fn leader_that_has_stopped_is_counted() {
+        let mut script = Script::checking(Invariant::RemovedLeaderReplies);
+        script.elect(1, 1, &[2, 3]);
+        script.report_of(1, Fact::Killed);
+        script.events(2, [configured(z(1, 1), &[2, 3]), delivered(z(1, 1), 0)]);
+        script.assert_exempt(
+            Invariant::RemovedLeaderReplies,
+            Exemption::SlowRemovedLeader,
+        );
     }
 
     #[test]

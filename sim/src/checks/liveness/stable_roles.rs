@@ -66,10 +66,9 @@ impl StableRoles {
     fn check(&self, now_ns: u64, tick: &Tick, model: &ClusterModel, findings: &mut Findings) {
         for (&id, tenure) in &self.serving {
             let server = model.server(id);
-            if server.role().is_none() {
-                continue;
-            }
-            let exemptions = if model.health().stability.is_stable {
+            let exemptions = if server.role().is_none() {
+                Exemption::OwnServerStopped.into()
+            } else if model.health().stability.is_stable {
                 ExemptionSet::NONE
             } else {
                 findings.outside(Scope::FaultModel) | self.excuse(id, now_ns, model)
@@ -183,6 +182,15 @@ mod tests {
         with_faults(2, &[2]).assert_holds(Invariant::StableRoles);
         with_faults(2, &[1]).assert_holds(Invariant::StableRoles);
         with_faults(1, &[2, 3]).assert_holds(Invariant::StableRoles);
+    }
+
+    #[test]
+    fn a_server_that_was_killed_is_counted() {
+        let mut script = Script::checking(Invariant::StableRoles);
+        script.settle();
+        script.report_of(2, Fact::Killed);
+        script.tick();
+        script.assert_exempt(Invariant::StableRoles, Exemption::OwnServerStopped);
     }
 
     #[test]

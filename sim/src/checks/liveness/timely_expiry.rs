@@ -11,8 +11,9 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::sessions::{Session, Tenure};
 use crate::record::cluster_state::with_cluster_state;
 use crate::scenario::{TIMEOUT_TICKS_MAX, session_margin_ms};
+use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Epoch, ServerId};
+use gamekeeper_core::base::{Epoch, ServerId, SessionId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::ops::Range;
@@ -46,24 +47,34 @@ impl Check for TimelyExpiry {
         let leadership = model.servers().leadership();
         self.clock
             .take_if(|clock| leadership != Some((clock.leader, clock.epoch)));
-        let Some((leader, epoch)) = leadership else {
-            return;
-        };
-        let clock = self
-            .clock
-            .get_or_insert_with(|| ExpiryClock::new(leader, epoch, now_ns));
+        if let Some((leader, epoch)) = leadership {
+            self.clock
+                .get_or_insert_with(|| ExpiryClock::new(leader, epoch, now_ns));
+        }
         let sessions = model.sessions();
         let mut unresponsive = sessions
             .open
             .iter()
             .filter(|(_, session)| session.active_ns + session.timeout_ns_max < now_ns)
             .peekable();
-        let (Some(tenure), Some(_)) = (sessions.tenures.get(&epoch), unresponsive.peek()) else {
+        if unresponsive.peek().is_none() {
             return;
+        }
+        let tenure = leadership.and_then(|(_, epoch)| sessions.tenures.get(&epoch));
+        let (Some(clock), Some(tenure)) = (&self.clock, tenure) else {
+            return findings.count(Invariant::TimelyExpiry, Exemption::Unavailable.into());
         };
+        let ExpiryClock { leader, epoch, .. } = *clock;
         let health = model.health();
+        let is_decided = |id: &SessionId, session: &Session| {
+            session.is_closing || sessions.expiring.contains(&(epoch, *id))
+        };
+        let awaits_quorum = health.availability.leader_since.is_none()
+            && unresponsive
+                .clone()
+                .all(|(id, session)| is_decided(id, session));
         let overdue = unresponsive.find(|(id, session)| {
-            let is_decided = session.is_closing || sessions.expiring.contains(&(epoch, **id));
+            let is_decided = is_decided(id, session);
             let deadline_ns = available_deadline_ns(session, is_decided, tenure, health);
             deadline_ns.is_some_and(|deadline_ns| deadline_ns < now_ns)
                 || clock.has_missed(session, is_decided, tenure, health)
@@ -81,7 +92,7 @@ impl Check for TimelyExpiry {
         });
         findings.forbid_unless(
             Invariant::TimelyExpiry,
-            health.bounds.timing_exemption(),
+            health.bounds.timing_exemption() | Exemption::Unavailable.when(awaits_quorum),
             found,
         );
     }
@@ -248,6 +259,20 @@ mod tests {
         script.assert_holds(Invariant::TimelyExpiry);
         script.run_s(600);
         script.assert_violates(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn expiry_without_a_leader_or_its_quorum_is_counted() {
+        let mut script = abandoned();
+        script.event(1, Event::Role(Role::Looking));
+        script.wait_s(600);
+        script.assert_exempt(Invariant::TimelyExpiry, Exemption::Unavailable);
+
+        let mut script = abandoned();
+        script.event(1, Event::SessionExpiring(SESSION));
+        script.machine(2).works = false;
+        script.run_s(600);
+        script.assert_exempt(Invariant::TimelyExpiry, Exemption::Unavailable);
     }
 
     #[test]

@@ -9,12 +9,11 @@ use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::scenario::move_ms;
-use crate::setup::exemption::Exemption;
+use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_checker::history::Body;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
 use gamekeeper_runner::plan::{Direction, Fault};
-use gamekeeper_workload::LostConnection;
 
 #[derive(Default)]
 struct ClientReleased;
@@ -29,8 +28,13 @@ impl Check for ClientReleased {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         if let Some(run) = &ClientView::of_episode(seen, model) {
             for cause in run.causes {
-                check_release(run, cause, findings);
-                check_handshakes(run, cause, findings);
+                let hangs_disk = matches!(cause.kind, CauseKind::Fault(Fault::StuckDisk { .. }));
+                if hangs_disk || is_isolation(cause) {
+                    check_release(run, cause, findings);
+                }
+                if is_isolation(cause) {
+                    check_handshakes(run, cause, findings);
+                }
             }
         }
     }
@@ -38,51 +42,63 @@ impl Check for ClientReleased {
 
 fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
     for connection in run.connections.all.iter().filter(|connection| {
-        cause.servers == [connection.server] && cause.voters != [connection.server]
+        cause.servers == [connection.server]
+            && cause.start_ns < connection.ended_ns
+            && run.began_ns(connection) < cause.healed_ns
     }) {
         let Some((due_ns, condition)) = release_due(run, cause, connection.timeout_ms) else {
-            break;
+            findings.count(Invariant::ClientReleased, Exemption::ShortFault.into());
+            continue;
         };
-        let at_ns = due_ns.max(run.history.records[connection.first_frame].time);
+        let at_ns = due_ns.max(run.began_ns(connection));
         let is_only_cause = [cause.start_ns, at_ns]
             .iter()
             .all(|ns| acts_alone(run, cause, *ns));
-        if cause.start_ns < connection.ended_ns && at_ns < cause.healed_ns.min(run.end_ns) {
-            let what = || {
-                format!(
-                    "server {} kept the client of session {:#x}, although {condition} since {}",
-                    connection.server,
-                    connection.session,
-                    seconds(cause.start_ns)
-                )
-            };
-            findings.require_unless(
-                Invariant::ClientReleased,
-                run.rollback | Exemption::OverlappingFaults.when(!is_only_cause),
-                connection.ended_ns <= at_ns,
-                || run.records(what(), connection, at_ns, "is still connected"),
-            );
-        }
+        let what = || {
+            format!(
+                "server {} kept the client of session {:#x}, although {condition} since {}",
+                connection.server,
+                connection.session,
+                seconds(cause.start_ns)
+            )
+        };
+        findings.require_unless(
+            Invariant::ClientReleased,
+            excuse(run, cause, at_ns) | Exemption::OverlappingFaults.when(!is_only_cause),
+            connection.ended_ns <= at_ns,
+            || run.records(what(), connection, at_ns, "is still connected"),
+        );
     }
+}
+
+/// Why the server of `cause` may keep its clients at `at_ns`, apart from other causes.
+fn excuse(run: &ClientView<'_>, cause: &Cause, at_ns: u64) -> ExemptionSet {
+    run.rollback
+        | Exemption::TooFewVoters.when(cause.voters == cause.servers)
+        | Exemption::AfterFaults.when(at_ns >= run.end_ns)
+        | Exemption::ShortFault.when(at_ns >= cause.healed_ns)
 }
 
 /// Checks the handshakes of an isolated server. A server without clients may queue the first one.
 fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
-    if !is_isolation(cause) || cause.voters == cause.servers {
-        return;
-    }
-    let mut attempts = run.lost.iter().filter(|lost| {
-        cause.servers == [lost.server as u16]
-            && lost.connected >= cause.start_ns + isolation_ms(run) * NS_PER_MS
-            && lost.until < cause.healed_ns.min(run.end_ns)
-    });
-    let is_only_cause = |lost: &LostConnection| acts_alone(run, cause, lost.until);
-    let Some(rejected) = attempts.find(|attempt| !attempt.is_timeout() && is_only_cause(attempt))
-    else {
-        return;
-    };
+    let due_ns = cause.start_ns + isolation_ms(run) * NS_PER_MS;
     let bound_ns = run.delays.response_ms() * NS_PER_MS;
-    for attempt in attempts {
+    let mut rejected_ns = None;
+    for attempt in run.lost.iter().filter(|lost| {
+        cause.servers == [lost.server as u16] && (due_ns..cause.healed_ns).contains(&lost.connected)
+    }) {
+        let exemptions = excuse(run, cause, attempt.until)
+            | Exemption::OverlappingFaults.when(!acts_alone(run, cause, attempt.until));
+        let Some(since_ns) = rejected_ns else {
+            if !attempt.is_timeout() && exemptions == ExemptionSet::NONE {
+                rejected_ns = Some(attempt.until);
+            }
+            findings.count(
+                Invariant::ClientReleased,
+                exemptions | Exemption::QueuedHandshake.into(),
+            );
+            continue;
+        };
         let what = format!(
             "server {} queued a handshake for {}, although it had reached no other server since {}",
             attempt.server,
@@ -97,8 +113,8 @@ fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings
 
         findings.require_unless(
             Invariant::ClientReleased,
-            run.rollback | Exemption::OverlappingFaults.when(!is_only_cause(attempt)),
-            attempt.until <= attempt.connected.max(rejected.until) + bound_ns,
+            exemptions,
+            attempt.until <= attempt.connected.max(since_ns) + bound_ns,
             || vec![what.into(), moment],
         );
     }
@@ -129,7 +145,8 @@ fn isolation_ms(run: &ClientView<'_>) -> u64 {
     2 * run.delays.leader_timeout_ms + run.scenario.settings.timing.tick_ms.max(1_000)
 }
 
-/// When a fault must have disconnected a client of its server, and a description of the fault.
+/// When a hung disk or an isolation must have disconnected a client of its server, and a description
+/// of the fault.
 fn release_due(
     run: &ClientView<'_>,
     cause: &Cause,
@@ -149,7 +166,7 @@ fn release_due(
                 "its disk had hung",
             )
         }
-        _ if is_isolation(cause) => {
+        _ => {
             // The last renewal precedes the fault. The server's clock may run slow.
             let lease_ms = timeout_ms.saturating_sub(move_ms(timeout_ms));
             let kept_ms = lease_ms.min(timing.sync_limit * timing.tick_ms) * 101 / 100;
@@ -159,7 +176,6 @@ fn release_due(
                 "it had reached no other server",
             )
         }
-        _ => return None,
     };
     Some((
         since_ns + (wait_ms + run.delays.response_ms()) * NS_PER_MS,
@@ -186,12 +202,28 @@ mod tests {
     }
 
     #[test]
+    fn a_release_that_is_not_due_is_counted() {
+        for (fault, exemption) in [
+            (isolate(1, 100..105), Exemption::ShortFault),
+            (hang_leader_disk(100..150), Exemption::ShortFault),
+            (isolate(1, 295..350), Exemption::AfterFaults),
+        ] {
+            Episode::new(Invariant::ClientReleased, &[fault])
+                .end()
+                .assert_exempt(Invariant::ClientReleased, exemption);
+        }
+    }
+
+    #[test]
     fn an_isolated_server_rejects_handshakes_immediately() {
         let episode = || {
             Episode::new(Invariant::ClientReleased, &[isolate(1, 100..150)])
                 .disconnect(90)
                 .reject(110..111)
         };
+        episode()
+            .end()
+            .assert_exempt(Invariant::ClientReleased, Exemption::QueuedHandshake);
         episode()
             .reject(120..120)
             .end()

@@ -7,8 +7,8 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::causes::{Cause, CauseKind, Severity};
 use crate::model::cluster::ClusterModel;
-use crate::model::observation::{FactKind, Observation};
-use crate::scenario::move_ms;
+use crate::model::observation::{Fact, FactKind, Observation};
+use crate::scenario::{Kind, move_ms};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source, seconds};
@@ -25,11 +25,18 @@ struct ConnectionKept;
 inventory::submit!(Registration::new::<ConnectionKept>(
     &[Invariant::ConnectionKept],
     Lifetime::Run,
-    &[FactKind::History]
+    &[FactKind::Tick, FactKind::History]
 ));
 
 impl Check for ConnectionKept {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
+        if let Fact::Tick(tick) = seen.fact
+            && model.scenario().settings.kind == Kind::Episode
+        {
+            for _ in tick.lost.iter().filter(|lost| model.log().has_moved(lost)) {
+                findings.count(Invariant::ConnectionKept, Exemption::LateConnect.into());
+            }
+        }
         let Some(run) = &ClientView::of_episode(seen, model) else {
             return;
         };
@@ -49,7 +56,7 @@ impl Check for ConnectionKept {
 
 fn check_loss(run: &ClientView<'_>, lost: &LostConnection, findings: &mut Findings) {
     if lost.until >= run.end_ns {
-        return;
+        return findings.count(Invariant::ConnectionKept, Exemption::AfterFaults.into());
     }
     // A connection without a completed handshake has a timeout of 0.
     let (although, exemptions) = if lost.timeout_ms == 0 {
@@ -219,6 +226,7 @@ mod tests {
             .end()
             .assert_holds(Invariant::ConnectionKept);
         lose_at(100, &[]).assert_violates(Invariant::ConnectionKept);
+        lose_at(300, &[]).assert_exempt(Invariant::ConnectionKept, Exemption::AfterFaults);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::record::client_records::cite;
-use crate::setup::exemption::Exemption;
+use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_checker::history::{Body, SessionEvent};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
@@ -65,6 +65,9 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
         };
         let since_ns = previous_ns.max(run.history.records[request].time);
         let wait_ns = since_ns..record.time.min(run.end_ns);
+        if since_ns >= run.end_ns {
+            findings.count(Invariant::LatencyRecovers, Exemption::AfterFaults.into());
+        }
         if wait_ns.is_empty() {
             continue;
         }
@@ -138,16 +141,18 @@ fn check_disk_wait(
         .start_ns
         .saturating_sub(run.delays.commit_ms() * NS_PER_MS);
     let sync_limit_ns = settings.timing.sync_limit * settings.timing.tick_ms * NS_PER_MS;
-    let promised_ns = cause.end_ns.min(behind_ns + sync_limit_ns * 99 / 100);
+    let step_down_ns = behind_ns + sync_limit_ns * 99 / 100;
     // A request may wait for one other write, and its response for a lease renewal.
     let bound_ns = (2 * run.delays.response_ms() + run.delays.renewal_ms()) * NS_PER_MS;
     let due_ns = wait_ns.start.max(cause.start_ns) + bound_ns;
-    if target != Target::Leader
-        || cause.voters.len() < 3
-        || wait_ns.end <= cause.start_ns
-        || promised_ns <= due_ns
-    {
+    if target != Target::Leader || wait_ns.end <= cause.start_ns || cause.end_ns <= wait_ns.start {
         return;
+    }
+    let undue = Exemption::TooFewVoters.when(cause.voters.len() < 3)
+        | Exemption::LongOutage.when(step_down_ns <= due_ns)
+        | Exemption::ShortFault.when(cause.end_ns <= due_ns);
+    if undue != ExemptionSet::NONE {
+        return findings.count(Invariant::LeaderOutlastsDisk, undue);
     }
     let is_only_cause = run.causes_at(due_ns, notice_ms).len() == 1;
     let may_lack_space = run
@@ -241,6 +246,20 @@ mod tests {
             .respond(103)
             .end()
             .assert_violates(Invariant::LeaderOutlastsDisk);
+    }
+
+    #[test]
+    fn a_response_that_is_due_after_the_promise_is_counted() {
+        let write_during = |fault_s, at_s| {
+            Episode::new(Invariant::LeaderOutlastsDisk, &[hang_leader_disk(fault_s)])
+                .write(at_s)
+                .respond(at_s + 5)
+                .end()
+        };
+        write_during(100..102, 101)
+            .assert_exempt(Invariant::LeaderOutlastsDisk, Exemption::ShortFault);
+        write_during(100..150, 110)
+            .assert_exempt(Invariant::LeaderOutlastsDisk, Exemption::LongOutage);
     }
 
     #[test]

@@ -42,7 +42,7 @@ fn check_expiry(run: &ClientView<'_>, connection: &ClientConnection, findings: &
         .map_or(run.end_ns, |ns| run.end_ns.min(*ns));
     let expired_ns = run.expired_ns(connection).filter(|ns| *ns < alive_ns);
     if expired_ns.is_none() && run.began_ns(connection) >= alive_ns {
-        return;
+        return findings.count(Invariant::SessionKept, Exemption::AfterFaults.into());
     }
     let at_ns = expired_ns.unwrap_or(connection.ended_ns.min(alive_ns));
     let causes = run.causes_at(at_ns, connection.timeout_ms);
