@@ -15,6 +15,7 @@ use crate::model::health::slow_network::SlowPeriod;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::stalled::Stall;
 use crate::record::cluster_state::with_cluster_state;
+use crate::setup::exemption::Exemption;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
@@ -74,7 +75,11 @@ impl QuorumCommits {
             let what = format!("from {from} to {to} nothing was committed, although {reason}");
             with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
         };
-        let is_in_time = now_ns - since_ns < health.bounds.election_ns;
+        let bounds = &health.bounds;
+        // Outside the timing conditions, one election and one commit may need longer than the deadline.
+        let is_too_slow = !bounds.meets_conditions && bounds.failover_ns > bounds.election_ns;
+        let exemptions = exemptions | Exemption::TimingConditions.when(is_too_slow);
+        let is_in_time = now_ns - since_ns < bounds.election_ns;
         findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
     }
 
@@ -112,7 +117,6 @@ impl QuorumCommits {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::Role;
     use gamekeeper_core::base::{DiskDone, DiskToken, DiskValue, Event, ServerId, Zxid};
     use gamekeeper_core::replication::zab::message::Message;
@@ -184,6 +188,22 @@ mod tests {
         script.event(1, proposed(z(1, 2), 0));
         script.wait_s(600);
         script.assert_violates(Invariant::QuorumCommits);
+    }
+
+    #[test]
+    fn links_that_cannot_carry_a_write_within_the_deadline_are_an_excuse() {
+        let stall = |bytes_per_s| {
+            let mut script = Script::checking_in(Invariant::QuorumCommits, |scenario| {
+                scenario.settings.peer_links.bytes_per_s = bytes_per_s;
+                scenario.settings.workloads[0].value_bytes_max = 900_000;
+            });
+            script.elect(1, 1, &[2, 3]);
+            script.event(1, proposed(z(1, 1), 0));
+            script.wait_s(600);
+            script
+        };
+        stall(20_000).assert_exempt(Invariant::QuorumCommits, Exemption::TimingConditions);
+        stall(1_000_000_000).assert_violates(Invariant::QuorumCommits);
     }
 
     /// A proposal is outstanding while server 2 synchronises, and `progress` happens every 10 s.
