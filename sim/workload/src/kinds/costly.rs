@@ -241,7 +241,7 @@ impl Trial {
         format!("{}/{number}", self.parent())
     }
 
-    /// Runs the trial on one server. It ends early if a connection fails.
+    /// Runs the trial on one server. It ends early if a connection fails, or if the workload ends.
     async fn run<R: Runtime>(&self, actor: &mut Actor<R>) -> Checked<()> {
         let server = *actor
             .servers
@@ -259,7 +259,10 @@ impl Trial {
                 vec![self.watches()]
             };
             let requests = [self.identities(), first].concat();
-            send(actor, &mut limit, &mut connection, &requests).await?;
+            let is_in_time = send(actor, &mut limit, &mut connection, &requests).await?;
+            if !is_in_time || !actor.should_continue() {
+                return Ok(());
+            }
             connections.push(connection);
         }
         let attack = self.attack();
@@ -270,15 +273,15 @@ impl Trial {
         let bytes = encode(&attack);
         for connection in &mut connections[1..attackers] {
             let write = connection.write.write_all(&bytes);
-            if limit
-                .run(actor.spec.timeout_ms.into(), write)
-                .await
-                .is_none()
-            {
+            let written = limit.run(actor.spec.timeout_ms.into(), write).await;
+            if written.is_none() || !actor.should_continue() {
                 return Ok(());
             }
         }
-        send(actor, &mut limit, &mut connections[0], &attack).await?;
+        let is_in_time = send(actor, &mut limit, &mut connections[0], &attack).await?;
+        if !is_in_time {
+            return Ok(());
+        }
         // Closing the first session deletes its ephemeral child nodes, while the other connections
         // still watch them.
         let close = [WriteRequest::CloseSession.into()];
@@ -438,12 +441,14 @@ fn encode(requests: &[Request]) -> Vec<u8> {
 /// Sends requests, and reads until a response with the xid [`LAST`] arrives, the connection ends or
 /// the time is up. Checks only that the notification for a change arrives before any response that
 /// reflects the change.
+///
+/// Returns false if the time is up. The connection is then unusable, because a frame may be half read.
 async fn send<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,
     connection: &mut Connection<R>,
     requests: &[Request],
-) -> Checked<()> {
+) -> Checked<bool> {
     let server = connection.server;
     let bytes = encode(requests);
     let write = async {
@@ -473,6 +478,7 @@ async fn send<R: Runtime>(
     let timeout_ms = actor.spec.timeout_ms.into();
     match limit.run(timeout_ms, race(read, write)).await {
         Some(Either::First(Err(error))) => Err(format!("server {server} {error}")),
-        Some(Either::First(Ok(())) | Either::Second(())) | None => Ok(()),
+        Some(Either::First(Ok(())) | Either::Second(())) => Ok(true),
+        None => Ok(false),
     }
 }
