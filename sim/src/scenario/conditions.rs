@@ -4,7 +4,7 @@ use super::limits::TIMEOUT_TICKS_MIN;
 use super::types::{Scenario, Timing, Workload};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_runner::scenario::Latency;
-use gamekeeper_workload::WorkloadKind;
+use gamekeeper_workload::{WorkloadKind, bulk_change_bytes};
 
 /// The time that a busy server needs for a lease renewal even if the network and disk are fast.
 const PROCESSING_MS: u64 = 20;
@@ -49,7 +49,8 @@ pub struct Delays {
     /// How long the messages of one lease renewal wait behind data. Beyond a quantum and the path's
     /// buffers, larger writes do not prolong it.
     pub queueing_ms: u64,
-    /// How long a client's own connection needs for the largest request or response.
+    /// How long a client's own connection needs for the largest request or response, and for the
+    /// notifications ahead of that response.
     pub client_transfer_ms: u64,
     /// The interval of the leader's pings.
     pub ping_ms: u64,
@@ -69,6 +70,16 @@ fn tail_ms(latencies: [Latency; 2]) -> u64 {
 /// The most that one client has in flight. Even without a pipeline, a step may have two writes.
 fn pipeline_bytes(workload: &Workload) -> u64 {
     workload.pipeline.max(2) * (workload.value_bytes_max + WRITE_OVERHEAD_BYTES)
+}
+
+/// The most that the connection of a `caches` client carries for one response: its own bulk change, and
+/// the notifications for that of every such client.
+fn cache_bytes(workloads: &[Workload]) -> u64 {
+    workloads
+        .iter()
+        .filter(|workload| workload.kind == WorkloadKind::Caches)
+        .map(|workload| (1 + workload.clients) * bulk_change_bytes(workload.value_bytes_max))
+        .sum()
 }
 
 impl Delays {
@@ -106,6 +117,8 @@ impl Delays {
         let queueing_ms =
             (round_trips(queued_bytes) * round_trip_ms).max(transmission_ms(queued_bytes));
         let client_round_trip_ms = 2 * usual_ms(network.clients) + far_ms.unwrap_or(0);
+        let client_bytes =
+            (VALUES_PER_REQUEST_MAX * value_bytes).max(cache_bytes(&scenario.settings.workloads));
         let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
@@ -117,8 +130,7 @@ impl Delays {
             disk_tail_ms: tail_ms([disk.write, disk.sync]),
             transfer_ms,
             queueing_ms: queueing_ms.min(transfer_ms),
-            client_transfer_ms: round_trips(VALUES_PER_REQUEST_MAX * value_bytes)
-                * client_round_trip_ms,
+            client_transfer_ms: round_trips(client_bytes) * client_round_trip_ms,
             ping_ms: (leader_timeout_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
             leader_timeout_ms,
         }
@@ -186,9 +198,14 @@ impl Delays {
         self.client_round_trip_ms + self.client_transfer_ms + self.commit_ms()
     }
 
+    /// The shortest leader timeout with which followers never suspect a healthy leader.
+    pub fn leader_timeout_ms_min(&self) -> u64 {
+        2 * (self.round_trip_ms + self.network_tail_ms)
+    }
+
     /// True if followers never suspect a healthy leader.
     pub fn fit_leader_timeout(&self) -> bool {
-        2 * (self.round_trip_ms + self.network_tail_ms) <= self.leader_timeout_ms
+        self.leader_timeout_ms_min() <= self.leader_timeout_ms
     }
 }
 

@@ -4,7 +4,7 @@
 //! file's own values conflict, the run would raise a false alarm or test nothing, so the file is
 //! rejected.
 
-use super::conditions::meets_conditions;
+use super::conditions::{Delays, meets_conditions};
 use super::feature::Feature;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, is_in_range};
 use super::types::{Kind, Scenario, Sizes, Timing, Workload};
@@ -374,8 +374,16 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
     }
     if scenario.settings.kind == Kind::Episode && is_in_range(scenario) {
         if !meets_conditions(scenario) {
-            let what = "an episode must meet the timing conditions; raise `timing.tick_ms` or `timing.sync_limit`";
-            wrong("kind", what.into());
+            let delays = Delays::of(scenario);
+            let what = format!(
+                "an episode must meet the timing conditions, which here need a leader timeout of {} ms \
+                 (it is {}) and a `sync_limit` of {} ms (it is {follower_timeout_ms}); raise \
+                 `timing.tick_ms` or `timing.sync_limit`, or set `kind` to `storm`",
+                delays.leader_timeout_ms_min(),
+                delays.leader_timeout_ms,
+                delays.sync_limit_ms_min()
+            );
+            wrong("kind", what);
         }
         if scenario.settings.faults_wait {
             let what = "an episode needs exact times; remove it, or set `kind` to `storm`";

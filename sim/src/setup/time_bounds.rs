@@ -55,4 +55,11 @@ impl TimeBounds {
     pub fn timing_exemption(&self) -> ExemptionSet {
         Exemption::TimingConditions.when(!self.meets_conditions)
     }
+
+    /// Like [`TimeBounds::timing_exemption`], for checks that only demand progress. They are exempt only
+    /// if one election and one commit may need longer than an election is allowed to take.
+    pub fn progress_exemption(&self) -> ExemptionSet {
+        let is_too_slow = self.failover_ns > self.election_ns;
+        Exemption::TimingConditions.when(!self.meets_conditions && is_too_slow)
+    }
 }

@@ -33,6 +33,7 @@ pub use actor::{Server, Stats, Stop};
 pub use chroot::Chroot;
 pub use final_reads::{FinalReads, final_reads, final_reads_below};
 pub use kinds::acls::USERS;
+pub use kinds::caches::bulk_change_bytes;
 pub use kinds::costly::COSTLY_ROOTS;
 pub use kinds::hostile::CROWD_FRAME_BYTES_MAX;
 pub use kinds::logins::SASL_USERS;

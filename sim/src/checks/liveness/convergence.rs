@@ -34,7 +34,10 @@ impl Check for Convergence {
                 records.extend(outstanding.iter().map(|request| request.to_string().into()));
                 self.timeout = Some(with_cluster_state(records, model, outstanding));
             }
-            Fact::HistoryAccepted => findings.forbid(Invariant::Convergence, self.timeout.take()),
+            Fact::HistoryAccepted => {
+                let exemptions = model.health().bounds.progress_exemption();
+                findings.forbid_unless(Invariant::Convergence, exemptions, self.timeout.take());
+            }
             _ => {}
         }
     }
@@ -44,6 +47,7 @@ impl Check for Convergence {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::HaltKind;
     use gamekeeper_core::base::{Event, ServerId};
 
@@ -65,6 +69,20 @@ mod tests {
         assert_eq!(script.violation(), None);
         script.report(Fact::HistoryAccepted);
         script.assert_violates(Invariant::Convergence);
+    }
+
+    #[test]
+    fn timeout_is_exempt_on_links_that_are_too_thin_for_an_election() {
+        let mut script = Script::checking_in(Invariant::Convergence, |scenario| {
+            scenario.settings.peer_links.bytes_per_s = 500;
+        });
+        script.report(Fact::TimedOut {
+            what: "server 2 did not catch up",
+            since_ns: 0,
+            outstanding: &[],
+        });
+        script.report(Fact::HistoryAccepted);
+        script.assert_exempt(Invariant::Convergence, Exemption::TimingConditions);
     }
 
     #[test]

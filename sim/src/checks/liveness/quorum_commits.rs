@@ -15,7 +15,6 @@ use crate::model::health::slow_network::SlowPeriod;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::stalled::Stall;
 use crate::record::cluster_state::with_cluster_state;
-use crate::setup::exemption::Exemption;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
@@ -75,11 +74,8 @@ impl QuorumCommits {
             let what = format!("from {from} to {to} nothing was committed, although {reason}");
             with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
         };
-        let bounds = &health.bounds;
-        // Outside the timing conditions, one election and one commit may need longer than the deadline.
-        let is_too_slow = !bounds.meets_conditions && bounds.failover_ns > bounds.election_ns;
-        let exemptions = exemptions | Exemption::TimingConditions.when(is_too_slow);
-        let is_in_time = now_ns - since_ns < bounds.election_ns;
+        let exemptions = exemptions | health.bounds.progress_exemption();
+        let is_in_time = now_ns - since_ns < health.bounds.election_ns;
         findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
     }
 
@@ -117,6 +113,7 @@ impl QuorumCommits {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::Role;
     use gamekeeper_core::base::{DiskDone, DiskToken, DiskValue, Event, ServerId, Zxid};
     use gamekeeper_core::replication::zab::message::Message;

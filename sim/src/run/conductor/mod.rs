@@ -515,7 +515,7 @@ impl Conductor {
             // were still active.
             let last_commit_ns = self.stream.model().log().last_commit_ns();
             self.stall_ns = self.stall_ns.min(last_commit_ns);
-            return self.time_out(late("no write was committed"));
+            return self.time_out(late("a new client could not write"));
         }
         self.stop.set();
         let have_finished = |conductor: &Conductor| conductor.unfinished().is_none();

@@ -13,10 +13,18 @@ const ROOT: &str = "/caches";
 /// A node outside the subtree, on which only one-shot watches fire.
 const FLAG: &str = "/caches-flag";
 const NODES: usize = 24;
+/// With long names, a few events fill a socket.
+const NAME_BYTES: usize = 200;
+/// The most that an operation or an event needs besides its node's name and value.
+const OVERHEAD_BYTES: usize = 48;
+
+/// The size of one bulk change with values of this size, which also bounds that of its notifications.
+pub fn bulk_change_bytes(value_bytes: u64) -> u64 {
+    NODES as u64 * ((NAME_BYTES + OVERHEAD_BYTES) as u64 + value_bytes)
+}
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
-    // With long names, a few events fill a socket.
-    let paths = Vec::from_iter((0..NODES).map(|n| format!("{ROOT}/{n:0200}")));
+    let paths = Vec::from_iter((0..NODES).map(|n| format!("{ROOT}/{n:0NAME_BYTES$}")));
     actor.ensure_exist(&[ROOT.into(), FLAG.into()]).await;
     actor.ensure_exist(&paths).await;
     while actor.should_continue() {

@@ -3,7 +3,7 @@
 
 pub(crate) mod acls;
 mod bursts;
-mod caches;
+pub(crate) mod caches;
 pub(crate) mod costly;
 pub(crate) mod hostile;
 mod lock;
