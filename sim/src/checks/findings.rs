@@ -145,6 +145,11 @@ impl Findings {
         });
     }
 
+    /// True if an occasion of the invariant was not judged because of this exemption.
+    pub fn was_exempt(&self, invariant: Invariant, exemption: Exemption) -> bool {
+        self.counts[invariant as usize].exempt[exemption as usize] > 0
+    }
+
     /// Counts an occasion on which a violation would appear as an observation of its own.
     pub fn count(&mut self, invariant: Invariant, exemptions: ExemptionSet) {
         self.require_unless(invariant, exemptions, true, Vec::new);

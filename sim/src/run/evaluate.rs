@@ -13,6 +13,7 @@ use crate::model::observation::{Fact, Observation};
 use crate::record::client_records::cite;
 use crate::scenario::Scenario;
 use crate::setup::config;
+use crate::setup::exemption::Exemption;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{self, Body, History, Op, TxnKind};
 use gamekeeper_checker::{
@@ -59,7 +60,17 @@ pub fn verdict_of(
                 .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() })
         }
     };
-    report(Fact::ClientsReported(protocol_error)).unwrap_or(otherwise)
+    if let Some(invalid) = report(Fact::ClientsReported(protocol_error)) {
+        return invalid;
+    }
+    // Such a run has skipped its final reads, so it could hide a lost write.
+    let findings = pipeline.findings();
+    if findings.was_exempt(Invariant::Convergence, Exemption::TimingConditions) {
+        let why = "the ensemble did not recover in time, but the scenario is far outside the timing \
+                   conditions; raise `timing.tick_ms`, or use faster links and disks";
+        return Verdict::Unknown { why: why.into() };
+    }
+    otherwise
 }
 
 fn planned_faults(scenario: &Scenario) -> usize {

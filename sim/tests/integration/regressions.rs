@@ -57,3 +57,22 @@ fn check_scenario(path: &Path) {
         assert!(is_paused || !path.ends_with("paused-sole-voter.toml"));
     }
 }
+
+#[test]
+fn timeout_far_outside_the_timing_conditions_is_unknown() {
+    let text = r#"
+        profile = []
+        plan = []
+        cluster = { voters = 3, observers = 0, spares = 0 }
+        phases = { faults_ms = 5000 }
+        peer_links = { bytes_per_s = 10 }
+        workloads = [{ kind = "register", clients = 1 }]"#;
+    let system = Gamekeeper::default();
+    let file = ScenarioFile::parse(text).unwrap();
+    let scenario = file.resolve(&system, Some(0), None).unwrap();
+    let verdict = system.run(&scenario, Keep::Outcome).outcome.verdict;
+    assert!(
+        matches!(&verdict, Verdict::Unknown { why } if why.contains("timing conditions")),
+        "{verdict:?}"
+    );
+}

@@ -9,6 +9,7 @@ use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
+use crate::setup::exemption::ExemptionSet;
 use gamekeeper_reports::rundir::Evidence;
 
 #[derive(Default)]
@@ -35,7 +36,11 @@ impl Check for Convergence {
                 self.timeout = Some(with_cluster_state(records, model, outstanding));
             }
             Fact::HistoryAccepted => {
-                let exemptions = model.health().bounds.progress_exemption();
+                // Only a run that has timed out needs the exemption, which makes its verdict `unknown`.
+                let exemptions = match self.timeout {
+                    Some(_) => model.health().bounds.progress_exemption(),
+                    None => ExemptionSet::NONE,
+                };
                 findings.forbid_unless(Invariant::Convergence, exemptions, self.timeout.take());
             }
             _ => {}
