@@ -518,9 +518,9 @@ impl Conductor {
             return self.time_out(late("a new client could not write"));
         }
         self.stop.set();
-        let have_finished = |conductor: &Conductor| conductor.unfinished().is_none();
+        let have_finished = |conductor: &Conductor| conductor.first_unfinished().is_none();
         if !self.run_until_done(deadline_ns, have_finished).await {
-            let client = self.unfinished().unwrap_or_default();
+            let client = self.describe_unfinished().unwrap_or_default();
             return self.time_out(late(&format!("{client} did not finish")));
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
@@ -539,10 +539,14 @@ impl Conductor {
         }
     }
 
-    /// Describes the first client host whose workload has not finished.
-    fn unfinished(&self) -> Option<String> {
+    /// The number of the first client host whose workload has not finished.
+    fn first_unfinished(&self) -> Option<usize> {
         let finished = &lock(&self.client_results).finished;
-        let number = (0..self.clients.len()).find(|number| !finished.contains(number))?;
+        (0..self.clients.len()).find(|number| !finished.contains(number))
+    }
+
+    fn describe_unfinished(&self) -> Option<String> {
+        let number = self.first_unfinished()?;
         if self.has_custom_clients {
             return Some(format!("the client on host c{number}"));
         }
