@@ -42,8 +42,11 @@ impl HostClock {
         if self.drift_ppm == 0 {
             return Mono(self.since_mono_ns + passed);
         }
-        let rate = (MILLION + self.drift_ppm) as u128;
-        Mono(self.since_mono_ns + (u128::from(passed) * rate / MILLION as u128) as u64)
+        // Whole milliseconds and the rest are scaled separately, because their sum times the rate
+        // could overflow, and a division of 128 bits is slow.
+        let rate = (MILLION + self.drift_ppm) as u64;
+        let scaled_ns = passed / NS_PER_MS * rate + passed % NS_PER_MS * rate / NS_PER_MS;
+        Mono(self.since_mono_ns + scaled_ns)
     }
 
     pub(super) fn now(&self, true_ns: u64) -> Now {

@@ -225,6 +225,7 @@ impl World {
     }
 
     /// True time since the start of the simulation.
+    #[inline]
     pub fn now_ns(&self) -> u64 {
         self.inner.timers.now_ns()
     }

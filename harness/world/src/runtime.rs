@@ -29,10 +29,11 @@ pub(super) async fn guarded(process: Process, name: &'static str, task: impl Fut
         if steps::is_stopped() {
             return Poll::Pending;
         }
-        let polled = catch_unwind(AssertUnwindSafe(|| {
+        let poll = AssertUnwindSafe(|| {
             steps::begin_step();
             task.as_mut().poll(cx)
-        }));
+        });
+        let polled = process.inner.timers.during_poll(|| catch_unwind(poll));
         match polled {
             Ok(poll) => poll.map(Ok),
             Err(_) => Poll::Ready(Err(())),
@@ -72,6 +73,7 @@ impl SimRuntime {
     }
 
     /// True time, for histories and tests. Real processes have no such clock.
+    #[inline]
     pub fn true_ns(&self) -> u64 {
         self.process.inner.timers.now_ns()
     }

@@ -8,6 +8,8 @@
 use madsim::time::{Instant, Sleep, TimeHandle};
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -25,6 +27,8 @@ pub(super) struct Timers {
     time: TimeHandle,
     origin: Instant,
     sleep: Mutex<Sleep>,
+    /// The time of the poll in [`Timers::during_poll`], or else [`NEVER`].
+    poll_ns: AtomicU64,
 }
 
 impl Timers {
@@ -37,12 +41,30 @@ impl Timers {
             time,
             origin,
             sleep,
+            poll_ns: AtomicU64::new(NEVER),
         }
     }
 
     /// True time since the start of the simulation.
+    #[inline]
     pub(super) fn now_ns(&self) -> u64 {
+        match self.poll_ns.load(Relaxed) {
+            NEVER => self.read_clock_ns(),
+            now_ns => now_ns,
+        }
+    }
+
+    fn read_clock_ns(&self) -> u64 {
         self.time.elapsed().as_nanos() as u64
+    }
+
+    /// Polls a task with one reading of madsim's clock, which takes a lock and advances only between
+    /// polls. `poll` must not unwind, or the time would stay as it is.
+    pub(super) fn during_poll<T>(&self, poll: impl FnOnce() -> T) -> T {
+        self.poll_ns.store(self.read_clock_ns(), Relaxed);
+        let polled = poll();
+        self.poll_ns.store(NEVER, Relaxed);
+        polled
     }
 
     /// Waits until a point in true time.
