@@ -24,8 +24,7 @@ pub struct TriggerEvents(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// Sorted, and in the order of the names that `triggers` knows.
-    kinds: Vec<EventKind>,
+    kinds: EventIndex,
     triggers: Mutex<Triggers>,
     commands: Commands,
 }
@@ -36,7 +35,7 @@ impl TriggerEvents {
         let faults_start_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let triggers = Triggers::new(scenario, EventKind::names(), faults_start_ns);
         TriggerEvents(Arc::new(Shared {
-            kinds: EventKind::all(),
+            kinds: EventIndex::new(),
             triggers: Mutex::new(triggers),
             commands,
         }))
@@ -98,7 +97,7 @@ impl TriggerEvents {
 
     fn observe(&self, by: EventSource, kind: EventKind, peer: Option<ServerId>) {
         // An operation on a file that a repair has set aside is of no kind.
-        let Ok(kind) = self.0.kinds.binary_search(&kind) else {
+        let Some(kind) = self.0.kinds.position_of(kind) else {
             return;
         };
         let occurrence = Occurrence {
@@ -109,6 +108,42 @@ impl TriggerEvents {
         };
         for fired in lock(&self.0.triggers).observe(occurrence) {
             self.0.commands.signal(Signal::Triggered(Box::new(fired)));
+        }
+    }
+}
+
+/// Finds the position of a kind in [`EventKind::all`], by which [`Triggers`] knows it.
+#[derive(Default)]
+struct EventIndex {
+    sorted: Vec<EventKind>,
+    /// The positions by wire type. Most events are messages, so they avoid the search.
+    sent: Vec<Option<usize>>,
+    received: Vec<Option<usize>>,
+}
+
+impl EventIndex {
+    fn new() -> EventIndex {
+        let sorted = EventKind::all();
+        let by_wire_type = |event: fn(MessageKind) -> EventKind| {
+            (0..=u8::MAX)
+                .map(|wire_type| {
+                    let kind = event(MessageKind::from_repr(wire_type)?);
+                    sorted.binary_search(&kind).ok()
+                })
+                .collect()
+        };
+        EventIndex {
+            sent: by_wire_type(EventKind::Sent),
+            received: by_wire_type(EventKind::Received),
+            sorted,
+        }
+    }
+
+    fn position_of(&self, kind: EventKind) -> Option<usize> {
+        match kind {
+            EventKind::Sent(message) => *self.sent.get(message as usize)?,
+            EventKind::Received(message) => *self.received.get(message as usize)?,
+            _ => self.sorted.binary_search(&kind).ok(),
         }
     }
 }
