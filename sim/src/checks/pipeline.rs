@@ -8,10 +8,12 @@ use crate::model::connections::Connection;
 use crate::model::frames::{ClientFrame, ServerFrame};
 use crate::model::messages::{LinkMessage, MessageKind};
 use crate::model::observation::{Fact, LogWrite, Observation, Step};
+use crate::model::per_server::PerServer;
 use crate::model::source::EventSource;
 use crate::record::event_log::EventLog;
 use crate::record::tally::Tally;
-use gamekeeper_core::base::{ConnId, Event};
+use bytes::Bytes;
+use gamekeeper_core::base::{ConnId, Event, ServerId};
 use gamekeeper_core::server::{Input, Output};
 use std::collections::VecDeque;
 
@@ -24,6 +26,8 @@ pub struct Pipeline {
     findings: Findings,
     /// The messages of the latest step that have not been transmitted, kept to decode each only once.
     produced: VecDeque<LinkMessage>,
+    /// The latest status of each server, decoded. A server repeats it on every link once per tick.
+    statuses: PerServer<Option<LinkMessage>>,
 }
 
 impl Pipeline {
@@ -40,6 +44,7 @@ impl Pipeline {
             dispatcher: Dispatcher::new(checks),
             findings: Findings::default(),
             produced: VecDeque::new(),
+            statuses: PerServer::default(),
         }
     }
 
@@ -130,7 +135,7 @@ impl Pipeline {
                     self.emit(by, Fact::Response { step, conn, frame });
                 }
                 Output::LinkSend { link, ref message } => {
-                    let message = LinkMessage::new(message);
+                    let message = self.outgoing(by.server, message);
                     let sent = Fact::Sent {
                         step,
                         link,
@@ -178,6 +183,19 @@ impl Pipeline {
             _ => {}
         }
         self.emit(by, Fact::Event(event));
+    }
+
+    fn outgoing(&mut self, sender: ServerId, bytes: &Bytes) -> LinkMessage {
+        let message = LinkMessage::new(bytes);
+        if !message.is(MessageKind::Status) {
+            return message;
+        }
+        let latest = self.statuses.or_default(sender);
+        latest.take_if(|status| status.bytes() != bytes);
+        let status = latest.get_or_insert(message);
+        // A copy would decode only for itself.
+        status.decoded();
+        status.clone()
     }
 
     fn emit(&mut self, by: EventSource, fact: Fact<'_>) {
