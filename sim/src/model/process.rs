@@ -166,7 +166,9 @@ impl Process {
             service: server.service_state(),
             charges: self.setup().pool.usage(),
         };
-        self.stalls.end_step(at_ns, step, &self.links);
+        if self.setup().describes_stalls {
+            self.stalls.end_step(at_ns, step, &self.links);
+        }
         if let Some(probe) = self.rollout.awaited {
             self.rollout.is_being_admitted |= self.last_step.serves
                 && server

@@ -82,4 +82,7 @@ pub struct ProcessSetup {
     pub host: HostConfig,
     pub disk: Arc<dyn DiskView>,
     pub pool: PoolView,
+    /// Whether the model describes the stalls of the process. Only a report shows them, and a run
+    /// is repeated for its report.
+    pub describes_stalls: bool,
 }

@@ -77,6 +77,7 @@ pub struct WorldBuilder {
     pub waits: Arc<Mutex<PlanWaits>>,
     pub recorder: Recorder,
     message_counts: MessageCounts,
+    keep: Keep,
 }
 
 impl WorldBuilder {
@@ -108,6 +109,7 @@ impl WorldBuilder {
             commands,
             recorder,
             message_counts,
+            keep,
         }
     }
 
@@ -184,6 +186,7 @@ impl WorldBuilder {
             host: host_config.clone(),
             disk: Arc::new(self.world.disk(runtime.host()).passive()),
             pool: PoolView::new(gamekeeper_core::server::Machine::memory(&*server)),
+            describes_stalls: self.keep == Keep::Everything,
         });
         stream.report(Fact::Started(&setup));
         self.commands

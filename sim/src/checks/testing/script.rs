@@ -240,6 +240,7 @@ impl Script {
             host,
             disk: disk.clone(),
             pool: PoolView::new(pool.clone()),
+            describes_stalls: true,
         });
         let server = FakeServer::default();
         self.nodes.insert(id, Node { server, disk, pool });
