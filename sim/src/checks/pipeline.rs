@@ -7,7 +7,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::connections::Connection;
 use crate::model::frames::{ClientFrame, ServerFrame};
 use crate::model::messages::{LinkMessage, MessageKind};
-use crate::model::observation::{Fact, LogWrite, Observation, Step};
+use crate::model::observation::{Fact, FactKind, LogWrite, Observation, Step};
 use crate::model::per_server::PerServer;
 use crate::model::source::EventSource;
 use crate::record::event_log::EventLog;
@@ -16,6 +16,9 @@ use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, Event, ServerId};
 use gamekeeper_core::server::{Input, Output};
 use std::collections::VecDeque;
+
+/// The parameter of [`Pipeline::observe_as`] for the rare kinds of facts.
+const ANY_KIND: usize = usize::MAX;
 
 /// Consumes the stream of one deployment. A run and a unit test feed it through the same methods.
 pub struct Pipeline {
@@ -65,7 +68,40 @@ impl Pipeline {
         Some(self.event_log.take()?.finish(&self.model))
     }
 
+    #[inline(always)]
     pub fn observe(&mut self, seen: &Observation<'_>) {
+        macro_rules! specialise {
+            ($($kind:ident),*) => {
+                match seen.fact {
+                    $(Fact::$kind { .. } => self.observe_as::<{ FactKind::$kind as usize }>(seen),)*
+                    _ => self.observe_as::<ANY_KIND>(seen),
+                }
+            };
+        }
+        specialise!(
+            Polled,
+            Idle,
+            StepBegan,
+            Received,
+            Input,
+            StepHandled,
+            Sent,
+            Output,
+            StepEnded,
+            Transmitted,
+            Executing,
+            Event,
+            SocketRead,
+            SocketWritten
+        )
+    }
+
+    /// Compiled once for each frequent kind of fact. The model's `apply` methods are inlined into
+    /// each copy, so a table that ignores the kind costs nothing.
+    #[inline(never)]
+    fn observe_as<const KIND: usize>(&mut self, seen: &Observation<'_>) {
+        // The optimiser learns the kind from this assertion.
+        assert!(KIND == ANY_KIND || KIND == FactKind::from(&seen.fact) as usize);
         // The sockets of a process may be dropped after its successor has started.
         if seen
             .source()
@@ -198,6 +234,7 @@ impl Pipeline {
         status.clone()
     }
 
+    #[inline(always)]
     fn emit(&mut self, by: EventSource, fact: Fact<'_>) {
         self.observe(&Observation::of(by, fact));
     }

@@ -164,6 +164,7 @@ impl Causes {
         &mut self.all
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>, desired: &Roster) {
         match seen.fact {
             Fact::FaultInjected(injected) => {

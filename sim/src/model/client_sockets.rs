@@ -36,6 +36,7 @@ impl ClientSockets {
         self.all.get(&self.id_of(conn)?)
     }
 
+    #[inline(always)]
     pub(super) fn apply(
         &mut self,
         seen: &Observation<'_>,

@@ -62,6 +62,7 @@ impl ClusterModel {
         }
     }
 
+    #[inline(always)]
     pub fn apply(&mut self, seen: &Observation<'_>) {
         // The ensembles come first, because they decide whether a server counts for the clients.
         let had_lineage = self.ensembles.has_lineage();
@@ -82,6 +83,7 @@ impl ClusterModel {
         }
     }
 
+    #[inline(always)]
     fn apply_to_process(&mut self, seen: &Observation<'_>, by: EventSource, is_other: bool) {
         self.servers
             .apply(seen, &self.deployment, &self.log, is_other);

@@ -149,6 +149,7 @@ impl CommittedLog {
         })
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>, is_in_other_ensemble: bool) {
         match seen.fact {
             Fact::Transmitted(message) => {

@@ -145,6 +145,7 @@ impl Connections {
         self.get(conn)?.answered
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         let now_ns = seen.at_ns;
         match seen.fact {

@@ -27,6 +27,7 @@ pub struct DiskHistory {
 }
 
 impl DiskHistory {
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>, io: &DiskIo) {
         match seen.fact {
             Fact::Input(Input::Disk(_)) => {
@@ -87,6 +88,7 @@ impl DiskIo {
         self.free_bytes() < FREE_BYTES_AMPLE
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         match seen.fact {
             Fact::Output(_, Output::Disk(request)) => self.submit(seen.at_ns, request),

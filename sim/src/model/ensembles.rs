@@ -169,6 +169,7 @@ impl Ensembles {
             .map_or(&[], |directory| &directory.pending)
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>, exemptions: &mut Exemptions) {
         match seen.fact {
             Fact::Event(event) => {

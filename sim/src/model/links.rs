@@ -77,6 +77,7 @@ impl Links {
         self.heard_ns.get(&peer).is_some_and(|ns| *ns >= since_ns)
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         if let Fact::Received { link, .. } | Fact::Input(&Input::LinkActive { link }) = seen.fact
             && let Some(link) = self.all.get(&link).filter(|link| link.replicates)

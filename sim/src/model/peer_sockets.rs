@@ -36,6 +36,7 @@ impl PeerSockets {
             .find(|(_, socket)| socket.link == Some(link))
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         match seen.fact {
             Fact::SocketOpened {

@@ -124,6 +124,7 @@ impl Process {
         self.steps_in_second > STEPS_PER_SECOND_MAX
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         let Some(setup) = &self.setup else { return };
         self.links.apply(seen);

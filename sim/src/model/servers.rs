@@ -60,6 +60,7 @@ impl Servers {
     }
 
     /// Applies a fact about one process.
+    #[inline(always)]
     pub(super) fn apply(
         &mut self,
         seen: &Observation<'_>,

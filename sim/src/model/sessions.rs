@@ -90,6 +90,7 @@ impl Sessions {
     }
 
     /// Applies a fact about one process. Returns the exemption with which it postpones an expiry.
+    #[inline(always)]
     pub(super) fn apply(
         &mut self,
         seen: &Observation<'_>,

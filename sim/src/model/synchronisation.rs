@@ -40,6 +40,7 @@ impl Synchronisation {
         counted.next_back().cloned().unwrap_or_default()
     }
 
+    #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         let has_advanced = match seen.fact {
             Fact::Received { step, message, .. } if !step.before.role.serves() => {

@@ -34,6 +34,7 @@ impl Tally {
         }
     }
 
+    #[inline(always)]
     pub fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel) {
         match seen.fact {
             Fact::Received { message, .. } => {
