@@ -28,4 +28,4 @@ pub mod supervisor;
 mod system;
 pub mod testing;
 
-pub use system::Gamekeeper;
+pub use system::{Checks, Gamekeeper};

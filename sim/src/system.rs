@@ -1,6 +1,7 @@
 //! Gamekeeper as a system under test for the runner.
 
 use crate::checks::check::Registration;
+use crate::checks::topic::Topic;
 use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
@@ -22,6 +23,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use strum::VariantArray;
 
 const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one run
   sim sweep --seeds 0..100      Run 100 seeds, and group their failures
@@ -62,8 +64,31 @@ pub struct Gamekeeper {
     supervisor: Option<Supervisor>,
     /// Whether [`crate::testing::check`] runs this system.
     pub(crate) is_test: bool,
-    /// Whether runs omit the checks of the invariants.
-    is_unchecked: bool,
+    checks: Checks,
+}
+
+/// Which checks of the invariants a run has. Only tests of the simulator change this.
+#[doc(hidden)]
+#[derive(Clone, Copy, Default)]
+pub enum Checks {
+    #[default]
+    All,
+    /// All checks, which receive every topic regardless of their declarations.
+    Unfiltered,
+    None,
+}
+
+impl Checks {
+    fn list(self) -> Vec<Registration> {
+        match self {
+            Checks::All => Registration::all(),
+            Checks::Unfiltered => Registration::all()
+                .into_iter()
+                .map(|check| check.with_topics(Topic::VARIANTS))
+                .collect(),
+            Checks::None => Vec::new(),
+        }
+    }
 }
 
 impl Gamekeeper {
@@ -119,11 +144,10 @@ impl Gamekeeper {
         }
     }
 
-    /// Creates a system that checks no invariant, for the test that the checks do not affect a run.
     #[doc(hidden)]
-    pub fn without_checks() -> Gamekeeper {
+    pub fn with_checks(checks: Checks) -> Gamekeeper {
         Gamekeeper {
-            is_unchecked: true,
+            checks,
             ..Gamekeeper::default()
         }
     }
@@ -142,12 +166,7 @@ impl Gamekeeper {
                 is_custom: false,
             },
         };
-        let checks = if self.is_unchecked {
-            Vec::new()
-        } else {
-            Registration::all()
-        };
-        let mut run = run::run(scenario, &client_main, keep, checks, prepare);
+        let mut run = run::run(scenario, &client_main, keep, self.checks.list(), prepare);
         run.outcome.required_probes = scenario.settings.probes.clone();
         run
     }

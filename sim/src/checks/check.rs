@@ -2,8 +2,10 @@
 
 use super::findings::Findings;
 use super::invariant::Invariant;
+use super::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
+use strum::VariantArray;
 
 /// Decides one invariant, or a few that share state.
 ///
@@ -27,11 +29,14 @@ pub enum Lifetime {
 }
 
 /// The declaration of a check, which its file passes to `inventory::submit!`.
+#[derive(Clone, Copy)]
 pub struct Registration {
     pub invariants: &'static [Invariant],
     pub lifetime: Lifetime,
     /// The check receives no other kinds of facts.
     pub reads: &'static [FactKind],
+    /// Of the facts that have a topic, the check receives only those with one of these.
+    pub topics: &'static [Topic],
     pub create: fn() -> Box<dyn Check>,
     name: fn() -> &'static str,
 }
@@ -48,14 +53,21 @@ impl Registration {
             invariants,
             lifetime,
             reads,
+            topics: Topic::VARIANTS,
             create: || Box::new(C::default()),
             name: std::any::type_name::<C>,
         }
     }
 
+    /// Withholds the facts of all other topics from the check, which makes a run faster. The check
+    /// still receives the facts that have no topic.
+    pub const fn with_topics(self, topics: &'static [Topic]) -> Registration {
+        Registration { topics, ..self }
+    }
+
     /// All checks, in the order of [`Invariant`]. The linker's order must not decide a verdict.
-    pub fn all() -> Vec<&'static Registration> {
-        let mut all = Vec::from_iter(inventory::iter::<Registration>);
+    pub fn all() -> Vec<Registration> {
+        let mut all = Vec::from_iter(inventory::iter::<Registration>.into_iter().copied());
         all.sort_by_key(|check| (check.invariants.iter().min(), (check.name)()));
         all
     }

@@ -24,3 +24,4 @@ pub mod storage;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub mod topic;

@@ -38,7 +38,7 @@ impl Pipeline {
         model: ClusterModel,
         tally: Tally,
         event_log: Option<EventLog>,
-        checks: Vec<&'static Registration>,
+        checks: Vec<Registration>,
     ) -> Pipeline {
         Pipeline {
             model,

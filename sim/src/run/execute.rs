@@ -23,7 +23,7 @@ pub fn run(
     scenario: &Scenario,
     client_main: &ClientMain,
     keep: Keep,
-    checks: Vec<&'static Registration>,
+    checks: Vec<Registration>,
     prepare: impl FnOnce() + Send,
 ) -> Run {
     let subscriber = tracing::dispatcher::get_default(tracing::Dispatch::clone);
@@ -56,7 +56,7 @@ fn run_here(
     scenario: &Scenario,
     client_main: &ClientMain,
     keep: Keep,
-    checks: Vec<&'static Registration>,
+    checks: Vec<Registration>,
 ) -> Run {
     let mut config = scenario.world((config::PEER_PORT, config::PEER_PORT), keep);
     if scenario.settings.capped_backoff {

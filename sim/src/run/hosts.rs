@@ -85,7 +85,7 @@ impl WorldBuilder {
         world: World,
         scenario: &Scenario,
         keep: Keep,
-        checks: Vec<&'static Registration>,
+        checks: Vec<Registration>,
     ) -> WorldBuilder {
         let scenario = Arc::new(scenario.clone());
         let deployment = Deployment::new(scenario.cluster, scenario.settings.operator.clone());

@@ -2,8 +2,8 @@
 
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, Run, System};
-use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{INTENSITY_NORMAL, Kind, Scenario, ScenarioFile};
+use gamekeeper_sim::{Checks, Gamekeeper};
 use gamekeeper_testing::size;
 use std::thread;
 
@@ -93,12 +93,35 @@ fn valid_runs_do_not_depend_on_the_checks() {
         scenario.phases.faults_ms = size(2_000, 6_000);
         scenario.plan = system.plan(&scenario);
         let checked = system.run(&scenario, Keep::Outcome).outcome;
-        let unchecked = Gamekeeper::without_checks()
+        let unchecked = Gamekeeper::with_checks(Checks::None)
             .run(&scenario, Keep::Outcome)
             .outcome;
         assert_eq!(checked.verdict, Verdict::Valid, "seed {seed}");
         assert!(!checked.faults.is_empty(), "seed {seed}");
         assert!(checked.has_held("TotalOrder") && !unchecked.has_held("TotalOrder"));
         assert_eq!(checked.fingerprint, unchecked.fingerprint, "seed {seed}");
+    }
+}
+
+#[test]
+fn topics_hide_nothing_from_the_checks() {
+    let filtered = Gamekeeper::default();
+    let unfiltered = Gamekeeper::with_checks(Checks::Unfiltered);
+    let scenarios = size(
+        vec![scenario(101)],
+        Vec::from_iter((0..12).map(|seed| filtered.generate(seed, INTENSITY_NORMAL))),
+    );
+    for scenario in scenarios {
+        let [filtered, unfiltered] = [&filtered, &unfiltered]
+            .map(|system| repeatable(system.run(&scenario, Keep::Outcome)).outcome);
+        let seed = scenario.seed;
+        for (invariant, counts) in &unfiltered.evaluations {
+            assert_eq!(
+                filtered.evaluations.get(invariant),
+                Some(counts),
+                "seed {seed}: a check of {invariant} reads a topic that it does not declare"
+            );
+        }
+        assert_eq!(filtered, unfiltered, "seed {seed}");
     }
 }

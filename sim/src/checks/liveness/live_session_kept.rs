@@ -24,11 +24,14 @@ struct LiveSessionKept {
     committed: Vec<Option<Evidence>>,
 }
 
-inventory::submit!(Registration::new::<LiveSessionKept>(
-    &[Invariant::LiveSessionKept],
-    Lifetime::Run,
-    &[FactKind::Event, FactKind::Committed, FactKind::Tick]
-));
+inventory::submit!(
+    Registration::new::<LiveSessionKept>(
+        &[Invariant::LiveSessionKept],
+        Lifetime::Run,
+        &[FactKind::Event, FactKind::Committed, FactKind::Tick]
+    )
+    .with_topics(&[])
+);
 
 impl Check for LiveSessionKept {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

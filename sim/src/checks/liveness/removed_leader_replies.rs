@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Tick};
 use crate::model::servers::ServerModel;
@@ -16,11 +17,14 @@ use gamekeeper_io::time::NS_PER_MS;
 #[derive(Default)]
 struct RemovedLeaderReplies;
 
-inventory::submit!(Registration::new::<RemovedLeaderReplies>(
-    &[Invariant::RemovedLeaderReplies],
-    Lifetime::Run,
-    &[FactKind::Event, FactKind::Tick]
-));
+inventory::submit!(
+    Registration::new::<RemovedLeaderReplies>(
+        &[Invariant::RemovedLeaderReplies],
+        Lifetime::Run,
+        &[FactKind::Event, FactKind::Tick]
+    )
+    .with_topics(&[Topic::Delivered])
+);
 
 impl Check for RemovedLeaderReplies {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -33,11 +33,14 @@ struct Tenure {
     healthy_since: Option<u64>,
 }
 
-inventory::submit!(Registration::new::<StableRoles>(
-    &[Invariant::StableRoles],
-    Lifetime::Run,
-    &[FactKind::Event, FactKind::Tick]
-));
+inventory::submit!(
+    Registration::new::<StableRoles>(
+        &[Invariant::StableRoles],
+        Lifetime::Run,
+        &[FactKind::Event, FactKind::Tick]
+    )
+    .with_topics(&[])
+);
 
 impl Check for StableRoles {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

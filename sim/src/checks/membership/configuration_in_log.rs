@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::configuration::ReplicaNames;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -13,11 +14,14 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 struct ConfigurationInLog;
 
-inventory::submit!(Registration::new::<ConfigurationInLog>(
-    &[Invariant::ConfigurationInLog],
-    Lifetime::Ensemble,
-    &[FactKind::Event, FactKind::Transmitted]
-));
+inventory::submit!(
+    Registration::new::<ConfigurationInLog>(
+        &[Invariant::ConfigurationInLog],
+        Lifetime::Ensemble,
+        &[FactKind::Event, FactKind::Transmitted]
+    )
+    .with_topics(&[Topic::Acked, Topic::Ack])
+);
 
 impl Check for ConfigurationInLog {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

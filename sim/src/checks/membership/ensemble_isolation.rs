@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::Event;
@@ -10,11 +11,14 @@ use gamekeeper_core::base::Event;
 #[derive(Default)]
 struct EnsembleIsolation;
 
-inventory::submit!(Registration::new::<EnsembleIsolation>(
-    &[Invariant::EnsembleIsolation],
-    Lifetime::Run,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<EnsembleIsolation>(
+        &[Invariant::EnsembleIsolation],
+        Lifetime::Run,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Acked])
+);
 
 impl Check for EnsembleIsolation {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -17,11 +17,14 @@ struct RisingLevel {
     applied: FeatureLevel,
 }
 
-inventory::submit!(Registration::new::<RisingLevel>(
-    &[Invariant::FeatureLevel],
-    Lifetime::Process,
-    &[FactKind::StepHandled, FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<RisingLevel>(
+        &[Invariant::FeatureLevel],
+        Lifetime::Process,
+        &[FactKind::StepHandled, FactKind::Output]
+    )
+    .with_topics(&[])
+);
 
 impl Check for RisingLevel {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

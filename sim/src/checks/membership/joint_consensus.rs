@@ -7,6 +7,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::configuration::{PublishedConfiguration, ReplicaNames};
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -18,11 +19,14 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 struct JointConsensus;
 
-inventory::submit!(Registration::new::<JointConsensus>(
-    &[Invariant::JointConsensus],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<JointConsensus>(
+        &[Invariant::JointConsensus],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Proposed])
+);
 
 impl Check for JointConsensus {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

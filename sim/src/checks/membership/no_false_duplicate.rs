@@ -14,11 +14,14 @@ use gamekeeper_core::server::Input;
 #[derive(Default)]
 struct NoFalseDuplicate;
 
-inventory::submit!(Registration::new::<NoFalseDuplicate>(
-    &[Invariant::NoFalseDuplicate],
-    Lifetime::Process,
-    &[FactKind::Input, FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<NoFalseDuplicate>(
+        &[Invariant::NoFalseDuplicate],
+        Lifetime::Process,
+        &[FactKind::Input, FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for NoFalseDuplicate {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

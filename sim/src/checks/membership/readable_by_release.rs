@@ -6,6 +6,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::messages::MessageKind;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -19,11 +20,14 @@ struct ReadableByRelease {
     has_written: bool,
 }
 
-inventory::submit!(Registration::new::<ReadableByRelease>(
-    &[Invariant::ReadableByRelease],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<ReadableByRelease>(
+        &[Invariant::ReadableByRelease],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Output]
+    )
+    .with_topics(&[Topic::Propose, Topic::Disk])
+);
 
 impl Check for ReadableByRelease {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

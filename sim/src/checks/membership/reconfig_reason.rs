@@ -7,6 +7,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Step};
 use crate::model::per_server::PerServer;
@@ -32,16 +33,19 @@ struct ReconfigReason {
     processes: PerServer<ProcessReconfigs>,
 }
 
-inventory::submit!(Registration::new::<ReconfigReason>(
-    &[Invariant::ReconfigReason],
-    Lifetime::Run,
-    &[
-        FactKind::Started,
-        FactKind::Request,
-        FactKind::Output,
-        FactKind::Response
-    ]
-));
+inventory::submit!(
+    Registration::new::<ReconfigReason>(
+        &[Invariant::ReconfigReason],
+        Lifetime::Run,
+        &[
+            FactKind::Started,
+            FactKind::Request,
+            FactKind::Output,
+            FactKind::Response
+        ]
+    )
+    .with_topics(&[Topic::Proposed])
+);
 
 impl Check for ReconfigReason {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

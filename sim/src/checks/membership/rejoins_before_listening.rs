@@ -17,11 +17,14 @@ struct RejoinsBeforeListening {
     servers: BTreeMap<ServerId, Rejoin>,
 }
 
-inventory::submit!(Registration::new::<RejoinsBeforeListening>(
-    &[Invariant::RejoinsBeforeListening],
-    Lifetime::Run,
-    &[FactKind::Started, FactKind::Event, FactKind::Listening]
-));
+inventory::submit!(
+    Registration::new::<RejoinsBeforeListening>(
+        &[Invariant::RejoinsBeforeListening],
+        Lifetime::Run,
+        &[FactKind::Started, FactKind::Event, FactKind::Listening]
+    )
+    .with_topics(&[])
+);
 
 impl Check for RejoinsBeforeListening {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

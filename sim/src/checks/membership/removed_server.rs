@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::links::Link;
 use crate::model::messages::LinkMessage;
@@ -25,11 +26,14 @@ struct RemovedServer {
     entitled: BTreeMap<ServerId, Zxid>,
 }
 
-inventory::submit!(Registration::new::<RemovedServer>(
-    &[Invariant::RemovedServer],
-    Lifetime::Process,
-    &[FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<RemovedServer>(
+        &[Invariant::RemovedServer],
+        Lifetime::Process,
+        &[FactKind::Sent]
+    )
+    .with_topics(&[Topic::Propose])
+);
 
 impl Check for RemovedServer {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -12,11 +12,14 @@ use gamekeeper_core::base::Event;
 #[derive(Default)]
 struct RewriteIsRecorded;
 
-inventory::submit!(Registration::new::<RewriteIsRecorded>(
-    &[Invariant::RewriteIsRecorded],
-    Lifetime::Process,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<RewriteIsRecorded>(
+        &[Invariant::RewriteIsRecorded],
+        Lifetime::Process,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for RewriteIsRecorded {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

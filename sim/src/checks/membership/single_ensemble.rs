@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::{Event, Probe};
@@ -12,11 +13,14 @@ use gamekeeper_io::time::NS_PER_MS;
 #[derive(Default)]
 struct SingleEnsemble;
 
-inventory::submit!(Registration::new::<SingleEnsemble>(
-    &[Invariant::SingleEnsemble],
-    Lifetime::Run,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<SingleEnsemble>(
+        &[Invariant::SingleEnsemble],
+        Lifetime::Run,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for SingleEnsemble {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
@@ -47,11 +51,14 @@ struct BootstrapWaits {
     started_ns: u64,
 }
 
-inventory::submit!(Registration::new::<BootstrapWaits>(
-    &[Invariant::SingleEnsemble],
-    Lifetime::Process,
-    &[FactKind::Started, FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<BootstrapWaits>(
+        &[Invariant::SingleEnsemble],
+        Lifetime::Process,
+        &[FactKind::Started, FactKind::Event]
+    )
+    .with_topics(&[Topic::Probe])
+);
 
 impl Check for BootstrapWaits {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

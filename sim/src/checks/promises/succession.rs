@@ -6,6 +6,7 @@ use super::client_view::{causes_at, faults_end_ns};
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::causes::CauseKind;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -29,11 +30,14 @@ struct Transfer {
     has_handed_over: bool,
 }
 
-inventory::submit!(Registration::new::<Succession>(
-    &[Invariant::Succession],
-    Lifetime::Run,
-    &[FactKind::Output, FactKind::Tick]
-));
+inventory::submit!(
+    Registration::new::<Succession>(
+        &[Invariant::Succession],
+        Lifetime::Run,
+        &[FactKind::Output, FactKind::Tick]
+    )
+    .with_topics(&[Topic::Probe])
+);
 
 impl Check for Succession {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

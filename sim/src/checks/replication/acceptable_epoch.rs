@@ -14,11 +14,14 @@ struct AcceptableEpoch {
     accepted: BTreeMap<LinkId, Epoch>,
 }
 
-inventory::submit!(Registration::new::<AcceptableEpoch>(
-    &[Invariant::AcceptableEpoch],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<AcceptableEpoch>(
+        &[Invariant::AcceptableEpoch],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Sent]
+    )
+    .with_topics(&[])
+);
 
 impl Check for AcceptableEpoch {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

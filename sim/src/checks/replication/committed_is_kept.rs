@@ -12,11 +12,14 @@ use gamekeeper_reports::rundir::Evidence;
 #[derive(Default)]
 struct CommittedIsKept;
 
-inventory::submit!(Registration::new::<CommittedIsKept>(
-    &[Invariant::CommittedIsKept],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<CommittedIsKept>(
+        &[Invariant::CommittedIsKept],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for CommittedIsKept {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

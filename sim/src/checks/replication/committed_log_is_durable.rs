@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::configuration::{Replica, ReplicaNames};
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -12,11 +13,14 @@ use gamekeeper_core::base::Event;
 #[derive(Default)]
 struct CommittedLogIsDurable;
 
-inventory::submit!(Registration::new::<CommittedLogIsDurable>(
-    &[Invariant::CommittedLogIsDurable],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<CommittedLogIsDurable>(
+        &[Invariant::CommittedLogIsDurable],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Delivered])
+);
 
 impl Check for CommittedLogIsDurable {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -6,6 +6,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Step};
 use crate::model::quorum::is_quorum;
@@ -40,11 +41,14 @@ enum Request {
     Report(Mono),
 }
 
-inventory::submit!(Registration::new::<Confirmation>(
-    &[Invariant::SyncQuorum, Invariant::RenewalQuorum],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Sent, FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<Confirmation>(
+        &[Invariant::SyncQuorum, Invariant::RenewalQuorum],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Sent, FactKind::Output]
+    )
+    .with_topics(&[Topic::Ping, Topic::Pong, Topic::App])
+);
 
 impl Check for Confirmation {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::quorum::is_quorum;
@@ -11,11 +12,14 @@ use gamekeeper_core::base::ReplicaId;
 #[derive(Default)]
 struct ConnectedCandidate;
 
-inventory::submit!(Registration::new::<ConnectedCandidate>(
-    &[Invariant::ConnectedCandidate],
-    Lifetime::Process,
-    &[FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<ConnectedCandidate>(
+        &[Invariant::ConnectedCandidate],
+        Lifetime::Process,
+        &[FactKind::Sent]
+    )
+    .with_topics(&[Topic::Status])
+);
 
 impl Check for ConnectedCandidate {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

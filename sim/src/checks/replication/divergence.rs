@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::{Invariant, Scope};
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::messages::ServiceMessage;
 use crate::model::observation::{Comparison, Fact, FactKind, Observation};
@@ -14,11 +15,14 @@ use gamekeeper_core::service::forwarding::DigestMessage;
 #[derive(Default)]
 struct MismatchReports;
 
-inventory::submit!(Registration::new::<MismatchReports>(
-    &[Invariant::DivergenceIsReported, Invariant::NoFalseMismatch],
-    Lifetime::Run,
-    &[FactKind::Received, FactKind::Event, FactKind::Compared]
-));
+inventory::submit!(
+    Registration::new::<MismatchReports>(
+        &[Invariant::DivergenceIsReported, Invariant::NoFalseMismatch],
+        Lifetime::Run,
+        &[FactKind::Received, FactKind::Event, FactKind::Compared]
+    )
+    .with_topics(&[Topic::App])
+);
 
 impl Check for MismatchReports {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

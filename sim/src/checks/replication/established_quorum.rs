@@ -18,11 +18,14 @@ use std::sync::Arc;
 #[derive(Default)]
 struct EstablishedQuorum;
 
-inventory::submit!(Registration::new::<EstablishedQuorum>(
-    &[Invariant::EstablishedQuorum],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<EstablishedQuorum>(
+        &[Invariant::EstablishedQuorum],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for EstablishedQuorum {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
@@ -73,11 +76,14 @@ struct Discovery {
     promised: BTreeSet<ReplicaId>,
 }
 
-inventory::submit!(Registration::new::<Promises>(
-    &[Invariant::EstablishedQuorum],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Sent, FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<Promises>(
+        &[Invariant::EstablishedQuorum],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Sent, FactKind::Output]
+    )
+    .with_topics(&[])
+);
 
 impl Check for Promises {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -7,6 +7,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::{Invariant, Scope};
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::zxid_map::ZxidMap;
@@ -23,11 +24,14 @@ struct Integrity {
     again: BTreeSet<(Zxid, u32)>,
 }
 
-inventory::submit!(Registration::new::<Integrity>(
-    &[Invariant::Integrity],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<Integrity>(
+        &[Invariant::Integrity],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Proposed, Topic::Delivered])
+);
 
 impl Check for Integrity {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

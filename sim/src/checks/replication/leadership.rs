@@ -13,11 +13,14 @@ use gamekeeper_core::base::Event;
 #[derive(Default)]
 struct Leadership;
 
-inventory::submit!(Registration::new::<Leadership>(
-    &[Invariant::Leadership1],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<Leadership>(
+        &[Invariant::Leadership1],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for Leadership {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -28,11 +28,14 @@ struct Promise {
     by: EventSource,
 }
 
-inventory::submit!(Registration::new::<MonotonicEpochs>(
-    &[Invariant::MonotonicEpochs],
-    Lifetime::Ensemble,
-    &[FactKind::Event, FactKind::DiskReplaced]
-));
+inventory::submit!(
+    Registration::new::<MonotonicEpochs>(
+        &[Invariant::MonotonicEpochs],
+        Lifetime::Ensemble,
+        &[FactKind::Event, FactKind::DiskReplaced]
+    )
+    .with_topics(&[])
+);
 
 impl Check for MonotonicEpochs {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

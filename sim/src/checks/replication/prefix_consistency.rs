@@ -12,6 +12,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::source::EventSource;
@@ -29,11 +30,14 @@ struct PrefixConsistency {
     at: BTreeMap<ServerId, Zxid>,
 }
 
-inventory::submit!(Registration::new::<PrefixConsistency>(
-    &[Invariant::PrefixConsistency],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<PrefixConsistency>(
+        &[Invariant::PrefixConsistency],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Delivered])
+);
 
 impl Check for PrefixConsistency {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

@@ -10,6 +10,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::source::EventSource;
@@ -26,15 +27,18 @@ struct PrimaryOrder {
     delivered: BTreeMap<Epoch, (Zxid, EventSource)>,
 }
 
-inventory::submit!(Registration::new::<PrimaryOrder>(
-    &[
-        Invariant::LocalPrimaryOrder,
-        Invariant::PrimaryIntegrity,
-        Invariant::GlobalPrimaryOrder
-    ],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<PrimaryOrder>(
+        &[
+            Invariant::LocalPrimaryOrder,
+            Invariant::PrimaryIntegrity,
+            Invariant::GlobalPrimaryOrder
+        ],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Proposed, Topic::Delivered])
+);
 
 impl Check for PrimaryOrder {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

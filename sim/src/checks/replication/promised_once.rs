@@ -15,11 +15,14 @@ struct PromisedOnce {
     may_promise: bool,
 }
 
-inventory::submit!(Registration::new::<PromisedOnce>(
-    &[Invariant::PromisedOnce],
-    Lifetime::Process,
-    &[FactKind::Event, FactKind::Transmitted]
-));
+inventory::submit!(
+    Registration::new::<PromisedOnce>(
+        &[Invariant::PromisedOnce],
+        Lifetime::Process,
+        &[FactKind::Event, FactKind::Transmitted]
+    )
+    .with_topics(&[])
+);
 
 impl Check for PromisedOnce {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

@@ -5,6 +5,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::internals::Internals;
 use crate::model::links::Links;
@@ -36,16 +37,19 @@ struct Learner {
     is_synced: bool,
 }
 
-inventory::submit!(Registration::new::<PromptDelivery>(
-    &[Invariant::PromptDelivery],
-    Lifetime::Process,
-    &[
-        FactKind::Received,
-        FactKind::Sent,
-        FactKind::Output,
-        FactKind::StepEnded
-    ]
-));
+inventory::submit!(
+    Registration::new::<PromptDelivery>(
+        &[Invariant::PromptDelivery],
+        Lifetime::Process,
+        &[
+            FactKind::Received,
+            FactKind::Sent,
+            FactKind::Output,
+            FactKind::StepEnded
+        ]
+    )
+    .with_topics(&[Topic::Acked, Topic::Delivered, Topic::Ack, Topic::Commit])
+);
 
 impl Check for PromptDelivery {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::messages::LinkMessage;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -16,11 +17,14 @@ struct ReportedEpoch {
     stored: Epoch,
 }
 
-inventory::submit!(Registration::new::<ReportedEpoch>(
-    &[Invariant::ReportedEpoch],
-    Lifetime::Process,
-    &[FactKind::Output, FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<ReportedEpoch>(
+        &[Invariant::ReportedEpoch],
+        Lifetime::Process,
+        &[FactKind::Output, FactKind::Sent]
+    )
+    .with_topics(&[Topic::Status])
+);
 
 impl Check for ReportedEpoch {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -13,11 +13,14 @@ use crate::setup::exemption::{Exemption, ExemptionSet};
 #[derive(Default)]
 struct RetainedHistory;
 
-inventory::submit!(Registration::new::<RetainedHistory>(
-    &[Invariant::RetainedHistory],
-    Lifetime::Process,
-    &[FactKind::Sent, FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<RetainedHistory>(
+        &[Invariant::RetainedHistory],
+        Lifetime::Process,
+        &[FactKind::Sent, FactKind::Output]
+    )
+    .with_topics(&[])
+);
 
 impl Check for RetainedHistory {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::{Event, ServerId, Zxid};
@@ -14,11 +15,14 @@ struct TotalOrder {
     last: BTreeMap<ServerId, (u32, Zxid)>,
 }
 
-inventory::submit!(Registration::new::<TotalOrder>(
-    &[Invariant::TotalOrder],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<TotalOrder>(
+        &[Invariant::TotalOrder],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Delivered])
+);
 
 impl Check for TotalOrder {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

@@ -4,6 +4,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, Grounds};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::source::EventSource;
@@ -15,11 +16,14 @@ struct TreeDigest {
     digests: ZxidMap<(u64, EventSource)>,
 }
 
-inventory::submit!(Registration::new::<TreeDigest>(
-    &[Invariant::TreeDigest],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<TreeDigest>(
+        &[Invariant::TreeDigest],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[Topic::Applied])
+);
 
 impl Check for TreeDigest {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

@@ -51,17 +51,20 @@ impl ClientWork {
     }
 }
 
-inventory::submit!(Registration::new::<BoundedDelay>(
-    &[Invariant::BoundedDelay],
-    Lifetime::Process,
-    &[
-        FactKind::Request,
-        FactKind::Input,
-        FactKind::Response,
-        FactKind::Output,
-        FactKind::StepEnded
-    ]
-));
+inventory::submit!(
+    Registration::new::<BoundedDelay>(
+        &[Invariant::BoundedDelay],
+        Lifetime::Process,
+        &[
+            FactKind::Request,
+            FactKind::Input,
+            FactKind::Response,
+            FactKind::Output,
+            FactKind::StepEnded
+        ]
+    )
+    .with_topics(&[])
+);
 
 impl Check for BoundedDelay {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

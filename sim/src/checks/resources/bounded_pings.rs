@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::LinkId;
@@ -16,11 +17,14 @@ struct BoundedPings {
     links: BTreeMap<LinkId, Pings>,
 }
 
-inventory::submit!(Registration::new::<BoundedPings>(
-    &[Invariant::BoundedPings],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<BoundedPings>(
+        &[Invariant::BoundedPings],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Sent]
+    )
+    .with_topics(&[Topic::Ping, Topic::Pong])
+);
 
 impl Check for BoundedPings {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

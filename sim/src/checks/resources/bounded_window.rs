@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::{LinkId, Zxid};
@@ -15,11 +16,14 @@ struct BoundedWindow {
     unacked: BTreeMap<LinkId, Vec<(Zxid, usize)>>,
 }
 
-inventory::submit!(Registration::new::<BoundedWindow>(
-    &[Invariant::BoundedWindow],
-    Lifetime::Process,
-    &[FactKind::Received, FactKind::Sent]
-));
+inventory::submit!(
+    Registration::new::<BoundedWindow>(
+        &[Invariant::BoundedWindow],
+        Lifetime::Process,
+        &[FactKind::Received, FactKind::Sent]
+    )
+    .with_topics(&[Topic::Propose, Topic::Ack])
+);
 
 impl Check for BoundedWindow {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -16,6 +16,7 @@ use super::request_sizes::{OVERHEAD_BYTES, RequestSizes, reserved_bytes_max};
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::client_sockets::{ClientSocket, ClientSockets, FrameShape, SocketOutput};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -51,18 +52,21 @@ struct Totals {
     mischarge: Option<String>,
 }
 
-inventory::submit!(Registration::new::<MemoryAudit>(
-    &[Invariant::MemoryCharged, Invariant::BoundedMemory],
-    Lifetime::Process,
-    &[
-        FactKind::Request,
-        FactKind::Response,
-        FactKind::StepEnded,
-        FactKind::LogWritten,
-        FactKind::Event,
-        FactKind::Idle
-    ]
-));
+inventory::submit!(
+    Registration::new::<MemoryAudit>(
+        &[Invariant::MemoryCharged, Invariant::BoundedMemory],
+        Lifetime::Process,
+        &[
+            FactKind::Request,
+            FactKind::Response,
+            FactKind::StepEnded,
+            FactKind::LogWritten,
+            FactKind::Event,
+            FactKind::Idle
+        ]
+    )
+    .with_topics(&[Topic::Delivered])
+);
 
 impl Check for MemoryAudit {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -9,6 +9,7 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::checks::memory_probe::MemoryProbe;
+use crate::checks::topic::Topic;
 use crate::model::client_sockets::ClientSocket;
 use crate::model::cluster::ClusterModel;
 use crate::model::connections::PendingRequest;
@@ -23,16 +24,19 @@ use gamekeeper_core::proto::OpCode;
 #[derive(Default)]
 struct MemoryCharged;
 
-inventory::submit!(Registration::new::<MemoryCharged>(
-    &[Invariant::MemoryCharged],
-    Lifetime::Process,
-    &[
-        FactKind::SocketRead,
-        FactKind::Response,
-        FactKind::Sent,
-        FactKind::StepEnded
-    ]
-));
+inventory::submit!(
+    Registration::new::<MemoryCharged>(
+        &[Invariant::MemoryCharged],
+        Lifetime::Process,
+        &[
+            FactKind::SocketRead,
+            FactKind::Response,
+            FactKind::Sent,
+            FactKind::StepEnded
+        ]
+    )
+    .with_topics(&[Topic::Propose])
+);
 
 impl Check for MemoryCharged {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

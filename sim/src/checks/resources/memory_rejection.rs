@@ -29,18 +29,21 @@ struct MemoryRejection {
     was_short: bool,
 }
 
-inventory::submit!(Registration::new::<MemoryRejection>(
-    &[Invariant::MemoryRejection],
-    Lifetime::Process,
-    &[
-        FactKind::SocketRead,
-        FactKind::Request,
-        FactKind::Input,
-        FactKind::Output,
-        FactKind::Event,
-        FactKind::Idle
-    ]
-));
+inventory::submit!(
+    Registration::new::<MemoryRejection>(
+        &[Invariant::MemoryRejection],
+        Lifetime::Process,
+        &[
+            FactKind::SocketRead,
+            FactKind::Request,
+            FactKind::Input,
+            FactKind::Output,
+            FactKind::Event,
+            FactKind::Idle
+        ]
+    )
+    .with_topics(&[])
+);
 
 impl Check for MemoryRejection {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

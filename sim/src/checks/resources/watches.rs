@@ -45,17 +45,20 @@ struct Watches {
     steps: u64,
 }
 
-inventory::submit!(Registration::new::<Watches>(
-    &[Invariant::WatchRejection, Invariant::MemoryCharged],
-    Lifetime::Process,
-    &[
-        FactKind::Input,
-        FactKind::Request,
-        FactKind::Response,
-        FactKind::Output,
-        FactKind::StepEnded
-    ]
-));
+inventory::submit!(
+    Registration::new::<Watches>(
+        &[Invariant::WatchRejection, Invariant::MemoryCharged],
+        Lifetime::Process,
+        &[
+            FactKind::Input,
+            FactKind::Request,
+            FactKind::Response,
+            FactKind::Output,
+            FactKind::StepEnded
+        ]
+    )
+    .with_topics(&[])
+);
 
 impl Check for Watches {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -43,22 +43,25 @@ struct Progress {
     grants: Vec<Grant>,
 }
 
-inventory::submit!(Registration::new::<Attachments>(
-    &[
-        Invariant::SessionLease,
-        Invariant::CompleteClose,
-        Invariant::RequestOrder
-    ],
-    Lifetime::Run,
-    &[
-        FactKind::Started,
-        FactKind::StepBegan,
-        FactKind::Request,
-        FactKind::Response,
-        FactKind::Committed,
-        FactKind::Event
-    ]
-));
+inventory::submit!(
+    Registration::new::<Attachments>(
+        &[
+            Invariant::SessionLease,
+            Invariant::CompleteClose,
+            Invariant::RequestOrder
+        ],
+        Lifetime::Run,
+        &[
+            FactKind::Started,
+            FactKind::StepBegan,
+            FactKind::Request,
+            FactKind::Response,
+            FactKind::Committed,
+            FactKind::Event
+        ]
+    )
+    .with_topics(&[])
+);
 
 impl Check for Attachments {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

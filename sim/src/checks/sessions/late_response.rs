@@ -12,6 +12,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::scenario::session_margin_ms;
@@ -77,16 +78,19 @@ impl Renewals {
     }
 }
 
-inventory::submit!(Registration::new::<LateResponse>(
-    &[Invariant::LateResponse],
-    Lifetime::Process,
-    &[
-        FactKind::Received,
-        FactKind::StepHandled,
-        FactKind::Output,
-        FactKind::Response
-    ]
-));
+inventory::submit!(
+    Registration::new::<LateResponse>(
+        &[Invariant::LateResponse],
+        Lifetime::Process,
+        &[
+            FactKind::Received,
+            FactKind::StepHandled,
+            FactKind::Output,
+            FactKind::Response
+        ]
+    )
+    .with_topics(&[Topic::App])
+);
 
 impl Check for LateResponse {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -3,6 +3,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::acl::may_read;
 use crate::model::cluster::ClusterModel;
 use crate::model::connections::Grant;
@@ -25,11 +26,14 @@ struct RestoredWatchAccess {
     outdated: usize,
 }
 
-inventory::submit!(Registration::new::<RestoredWatchAccess>(
-    &[Invariant::RestoredWatchAccess],
-    Lifetime::Process,
-    &[FactKind::Response, FactKind::Output, FactKind::StepEnded]
-));
+inventory::submit!(
+    Registration::new::<RestoredWatchAccess>(
+        &[Invariant::RestoredWatchAccess],
+        Lifetime::Process,
+        &[FactKind::Response, FactKind::Output, FactKind::StepEnded]
+    )
+    .with_topics(&[Topic::Delivered, Topic::Applied])
+);
 
 impl Check for RestoredWatchAccess {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -9,6 +9,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::{Findings, evidence};
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::ensembles::Ensemble;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -28,11 +29,14 @@ struct DurableAck {
     incarnations: BTreeMap<ServerId, Incarnation>,
 }
 
-inventory::submit!(Registration::new::<DurableAck>(
-    &[Invariant::DurableAck],
-    Lifetime::Ensemble,
-    &[FactKind::Event, FactKind::DiskReplaced]
-));
+inventory::submit!(
+    Registration::new::<DurableAck>(
+        &[Invariant::DurableAck],
+        Lifetime::Ensemble,
+        &[FactKind::Event, FactKind::DiskReplaced]
+    )
+    .with_topics(&[Topic::Acked])
+);
 
 impl Check for DurableAck {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -13,6 +13,7 @@ use super::log_writes::LogWrites;
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::per_server::PerServer;
@@ -44,21 +45,30 @@ struct ProcessLog {
     configurations: BTreeSet<Zxid>,
 }
 
-inventory::submit!(Registration::new::<DurableLog>(
-    &[
-        Invariant::AckedLogIsDurable,
-        Invariant::EpochHasHistory,
-        Invariant::LogIsFirst
-    ],
-    Lifetime::Run,
-    &[
-        FactKind::Started,
-        FactKind::LogWritten,
-        FactKind::Transmitted,
-        FactKind::Executing,
-        FactKind::Event
-    ]
-));
+inventory::submit!(
+    Registration::new::<DurableLog>(
+        &[
+            Invariant::AckedLogIsDurable,
+            Invariant::EpochHasHistory,
+            Invariant::LogIsFirst
+        ],
+        Lifetime::Run,
+        &[
+            FactKind::Started,
+            FactKind::LogWritten,
+            FactKind::Transmitted,
+            FactKind::Executing,
+            FactKind::Event
+        ]
+    )
+    .with_topics(&[
+        Topic::Acked,
+        Topic::Delivered,
+        Topic::Probe,
+        Topic::Ack,
+        Topic::Disk
+    ])
+);
 
 impl Check for DurableLog {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -10,11 +10,14 @@ use gamekeeper_core::base::Event;
 #[derive(Default)]
 struct EpochIsDurable;
 
-inventory::submit!(Registration::new::<EpochIsDurable>(
-    &[Invariant::EpochIsDurable],
-    Lifetime::Process,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<EpochIsDurable>(
+        &[Invariant::EpochIsDurable],
+        Lifetime::Process,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for EpochIsDurable {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -20,11 +20,14 @@ use gamekeeper_core::base::event::DiskCondition;
 #[derive(Default)]
 struct ExplainedCorruption;
 
-inventory::submit!(Registration::new::<ExplainedCorruption>(
-    &[Invariant::ExplainedCorruption],
-    Lifetime::Ensemble,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<ExplainedCorruption>(
+        &[Invariant::ExplainedCorruption],
+        Lifetime::Ensemble,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for ExplainedCorruption {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

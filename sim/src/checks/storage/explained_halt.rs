@@ -14,11 +14,14 @@ use gamekeeper_core::base::event::HaltKind;
 #[derive(Default)]
 struct ExplainedHalt;
 
-inventory::submit!(Registration::new::<ExplainedHalt>(
-    &[Invariant::ExplainedHalt],
-    Lifetime::Process,
-    &[FactKind::Event]
-));
+inventory::submit!(
+    Registration::new::<ExplainedHalt>(
+        &[Invariant::ExplainedHalt],
+        Lifetime::Process,
+        &[FactKind::Event]
+    )
+    .with_topics(&[])
+);
 
 impl Check for ExplainedHalt {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {

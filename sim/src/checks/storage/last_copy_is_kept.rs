@@ -8,6 +8,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::committed_log::CommittedLog;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -30,11 +31,14 @@ struct LastCopyIsKept {
     rename_back: BTreeMap<ServerId, DiskOp>,
 }
 
-inventory::submit!(Registration::new::<LastCopyIsKept>(
-    &[Invariant::LastCopyIsKept],
-    Lifetime::Run,
-    &[FactKind::Incident, FactKind::Killed, FactKind::Executing]
-));
+inventory::submit!(
+    Registration::new::<LastCopyIsKept>(
+        &[Invariant::LastCopyIsKept],
+        Lifetime::Run,
+        &[FactKind::Incident, FactKind::Killed, FactKind::Executing]
+    )
+    .with_topics(&[Topic::Disk])
+);
 
 impl Check for LastCopyIsKept {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -18,16 +18,19 @@ struct RepairNeedsQuorum {
     needed: BTreeMap<ServerId, u64>,
 }
 
-inventory::submit!(Registration::new::<RepairNeedsQuorum>(
-    &[Invariant::RepairNeedsQuorum],
-    Lifetime::Run,
-    &[
-        FactKind::Started,
-        FactKind::StepEnded,
-        FactKind::Event,
-        FactKind::RanWithoutLog
-    ]
-));
+inventory::submit!(
+    Registration::new::<RepairNeedsQuorum>(
+        &[Invariant::RepairNeedsQuorum],
+        Lifetime::Run,
+        &[
+            FactKind::Started,
+            FactKind::StepEnded,
+            FactKind::Event,
+            FactKind::RanWithoutLog
+        ]
+    )
+    .with_topics(&[])
+);
 
 impl Check for RepairNeedsQuorum {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

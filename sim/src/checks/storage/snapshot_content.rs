@@ -6,6 +6,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::replica_data::{DataItem, list_data};
@@ -31,11 +32,14 @@ struct SnapshotContent {
     files: Vec<String>,
 }
 
-inventory::submit!(Registration::new::<SnapshotContent>(
-    &[Invariant::SnapshotContent],
-    Lifetime::Process,
-    &[FactKind::Output]
-));
+inventory::submit!(
+    Registration::new::<SnapshotContent>(
+        &[Invariant::SnapshotContent],
+        Lifetime::Process,
+        &[FactKind::Output]
+    )
+    .with_topics(&[Topic::Delivered, Topic::Disk])
+);
 
 impl Check for SnapshotContent {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -8,6 +8,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Step};
 use crate::model::process::Process;
@@ -26,11 +27,14 @@ struct Snapshots {
     is_log_blocked: bool,
 }
 
-inventory::submit!(Registration::new::<Snapshots>(
-    &[Invariant::BoundedLog, Invariant::FreesSpace],
-    Lifetime::Process,
-    &[FactKind::Output, FactKind::StepEnded]
-));
+inventory::submit!(
+    Registration::new::<Snapshots>(
+        &[Invariant::BoundedLog, Invariant::FreesSpace],
+        Lifetime::Process,
+        &[FactKind::Output, FactKind::StepEnded]
+    )
+    .with_topics(&[Topic::Delivered, Topic::Disk])
+);
 
 impl Check for Snapshots {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -5,6 +5,7 @@
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
+use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use gamekeeper_core::base::event::Role;
@@ -19,11 +20,14 @@ struct StuckDiskServes {
     announced: Option<PeerState>,
 }
 
-inventory::submit!(Registration::new::<StuckDiskServes>(
-    &[Invariant::StuckDiskServes],
-    Lifetime::Process,
-    &[FactKind::Sent, FactKind::StepEnded]
-));
+inventory::submit!(
+    Registration::new::<StuckDiskServes>(
+        &[Invariant::StuckDiskServes],
+        Lifetime::Process,
+        &[FactKind::Sent, FactKind::StepEnded]
+    )
+    .with_topics(&[Topic::Status])
+);
 
 impl Check for StuckDiskServes {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {

@@ -75,7 +75,7 @@ impl Script {
         Script::new(checks, change)
     }
 
-    pub fn new(checks: Vec<&'static Registration>, change: impl FnOnce(&mut Scenario)) -> Script {
+    pub fn new(checks: Vec<Registration>, change: impl FnOnce(&mut Scenario)) -> Script {
         let mut scenario = default_scenario();
         change(&mut scenario);
         let cluster = scenario.cluster;
