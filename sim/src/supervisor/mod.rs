@@ -189,6 +189,9 @@ impl Supervisor {
             .arg0(&self.args[0])
             .args(&self.args[1..])
             .env(worker::MARKER, std::process::id().to_string())
+            // mimalloc returns free memory to the system after a delay. The resident memory, which the
+            // watchdog limits, would then depend on real time.
+            .env("MIMALLOC_PURGE_DELAY", "-1")
             .stdin(OwnedFd::from(workers_end))
             .spawn()?;
         // An error on the socket means that the worker has died, which its status shows.
