@@ -79,11 +79,17 @@ impl Deadlines {
         inventory.add("expiries", |(_, conn)| Owner::Conn(conn), expiries);
     }
 
-    /// The time of the next check of each connection.
-    pub fn next_checks(&self) -> BTreeMap<ConnId, Mono> {
+    /// The time of the next check of each of these connections. After an outage, most checks are
+    /// those of closed connections.
+    pub fn next_checks(&self, mut conns: BTreeSet<ConnId>) -> BTreeMap<ConnId, Mono> {
         let mut checks = BTreeMap::new();
         for (at, conn) in &self.expiries {
-            checks.entry(*conn).or_insert(*at);
+            if conns.is_empty() {
+                break;
+            }
+            if conns.remove(conn) {
+                checks.insert(*conn, *at);
+            }
         }
         checks
     }

@@ -130,7 +130,9 @@ impl ClientConnections {
             "only connections catch up",
             self.catch_up.waiting().iter().all(exists),
         )?;
-        let checks = self.deadlines.next_checks();
+        let checks = self
+            .deadlines
+            .next_checks(conns.iter().map(|(conn, _)| *conn).collect());
         for (conn, c) in conns.iter() {
             let check = || {
                 c.check_invariants(&self.limits, self.role.is_stopping())?;
