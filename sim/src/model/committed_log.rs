@@ -23,6 +23,8 @@ const SMALL_SESSION_NODES_MAX: usize = 8;
 pub struct CommittedLog {
     /// Proposed, but not delivered by any server yet.
     proposed: BTreeMap<Zxid, Vec<Bytes>>,
+    /// The session that the first proposal of a zxid in `proposed` opens, if any.
+    proposed_opens: BTreeMap<Zxid, i64>,
     /// The transactions in the order of their first deliveries.
     commits: Vec<Committed>,
     /// The index of each delivered zxid in `commits`; `None` if no matching proposal was seen.
@@ -107,17 +109,13 @@ impl CommittedLog {
     /// The number of times that a client opened this session, including attempts whose response was
     /// lost and attempts that are not committed yet.
     fn opened(&self, session: i64) -> usize {
-        let is_open = |txn: &Txn| txn.session == session && txn.kind == TxnKind::Open;
         let committed = self.opens.get(&session).copied().unwrap_or(0);
         let last = self.by_zxid.keys().next_back().copied();
         let in_flight = self
-            .proposed
+            .proposed_opens
             .range(last.unwrap_or_default()..)
-            .filter_map(|(_, payloads)| txn::decode(payloads.first()?).ok());
-        committed
-            + in_flight
-                .filter(|(header, body)| is_open(&txn_of(header, body)))
-                .count()
+            .filter(|(_, opened)| **opened == session);
+        committed + in_flight.count()
     }
 
     /// Adds the log to a history.
@@ -166,6 +164,7 @@ impl CommittedLog {
             Fact::Committed(commit) => self.commit(seen.at_ns, commit),
             Fact::Event(Event::Delivered { zxid, .. }) if !self.is_closed => {
                 self.proposed.remove(zxid);
+                self.proposed_opens.remove(zxid);
                 self.by_zxid.entry(*zxid).or_default();
             }
             Fact::HistoryClosed => self.is_closed = true,
@@ -179,6 +178,11 @@ impl CommittedLog {
             return;
         }
         let known = self.proposed.entry(zxid).or_default();
+        if known.is_empty()
+            && let Ok((header, Body::CreateSession { .. })) = txn::decode(&payload)
+        {
+            self.proposed_opens.insert(zxid, header.session.0);
+        }
         if !known.contains(&payload) {
             known.push(payload);
         }
