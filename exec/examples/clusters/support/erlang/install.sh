@@ -4,13 +4,13 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# Debian unstable keeps only its latest version. We tested RabbitMQ 4.3.6, with Ra 3.1.10 and Khepri 0.18.1.
+# Debian unstable keeps only its latest version. We tested RabbitMQ 4.3.6, with Ra 3.1.10.
 ../../ci/install-systems.sh erlang=29.0.1 sid/rabbitmq-server
 systems=$(realpath ../../../target/systems)
 
 rm -rf deps/erlang
 mkdir -p deps/erlang/{ebin,lib}
 ln -s "$systems/erlang-29.0.1" deps/erlang/otp
-cp -r "$systems"/sid/usr/lib/rabbitmq/lib/*/plugins/{aten,gen_batch_server,horus,khepri,ra,seshat}-* deps/erlang/lib
+cp -r "$systems"/sid/usr/lib/rabbitmq/lib/*/plugins/{aten,gen_batch_server,ra,seshat}-* deps/erlang/lib
 deps/erlang/otp/bin/erlc -Werror -o deps/erlang/ebin support/erlang/*.erl
 ls deps/erlang/lib
