@@ -185,8 +185,6 @@ impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["peer_links", "capped_backoff", "faults_wait"];
-
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
     }

@@ -26,10 +26,6 @@ pub trait System: Sync + Sized {
     /// The options that show more of a single run, or `()`. The default shows nothing more.
     type Inspection: clap::Args + Default + PartialEq;
 
-    /// The top-level keys that earlier versions did not save. [`System::sample`] must give them the
-    /// values with which those versions ran, if such values still exist.
-    const ADDED_KEYS: &[&str] = &[];
-
     /// Generates a scenario from a seed, without the fault plan.
     fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
 

@@ -14,13 +14,9 @@ use super::sample::{self, params, sample};
 use super::types::{Kind, Scenario};
 use gamekeeper_runner::scenario::{Problems, ScenarioFile};
 use gamekeeper_world::random::fork;
-use std::collections::BTreeMap;
 
 /// The number of profiles that are sampled for a file.
 const ATTEMPTS_MAX: usize = 64;
-
-/// A file with this many `sizes` was not written by hand.
-const SAVED_SIZES_MIN: usize = 25;
 
 /// Where the features of a scenario come from.
 #[derive(Clone, Copy)]
@@ -96,19 +92,10 @@ pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &
 /// Returns the features that the file names, except those whose values it already contains.
 fn named_features(scenario: &Scenario, file: &ScenarioFile) -> Vec<Feature> {
     let mut named = scenario.settings.profile.clone();
-    match file.value::<Vec<Feature>>("applied") {
-        Some(applied) => named.retain(|feature| !applied.contains(feature)),
-        None if is_saved(file) => named.clear(),
-        None => {}
-    }
+    let applied: Vec<Feature> = file.value("applied").unwrap_or_default();
+    named.retain(|feature| !applied.contains(feature));
     named.sort_unstable();
     named
-}
-
-/// Recognises a scenario that an earlier version has saved or amplified, without the key `applied`.
-fn is_saved(file: &ScenarioFile) -> bool {
-    let sizes: BTreeMap<String, u64> = file.value("sizes").unwrap_or_default();
-    sizes.len() >= SAVED_SIZES_MIN && file.has_key("plan") && file.has_key("workloads")
 }
 
 /// Reports the named features that contradict each other, or a key of the file.

@@ -22,14 +22,11 @@ pub struct Settings {
     pub timing: Timing,
     /// Size limits. Small values make rare code paths frequent.
     pub sizes: Sizes,
-    #[serde(default)]
     pub peer_links: PeerLinks,
     /// Whether the kernel lets the servers cap TCP's back-off on their links, as Linux 6.15 does.
-    #[serde(default)]
     pub capped_backoff: bool,
     /// Whether the plans of the nemesis and the operator wait while a healthy quorum or learner makes no
     /// progress.
-    #[serde(default)]
     pub faults_wait: bool,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
@@ -93,7 +90,6 @@ pub struct Timing {
     pub restart_ms: u64,
     /// Maximum CPU time that a server spends loading its data at startup. It is unresponsive
     /// meanwhile.
-    #[serde(default)]
     pub recovery_ms_max: u64,
 }
 

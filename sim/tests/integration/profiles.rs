@@ -185,26 +185,13 @@ fn saved_scenario_keeps_its_profile_and_rejects_a_further_feature() {
         .find(|scenario| scenario.settings.profile == [Feature::Restarts])
         .unwrap();
     let text = saved.to_toml();
-    let earlier_version = text.replace("applied = [\"restarts\"]\n", "");
-    assert_ne!(earlier_version, text);
-    assert_eq!(resolve(&earlier_version, saved.seed).as_ref(), Ok(&saved));
-    assert_eq!(Scenario::from_toml(&system, &earlier_version), Ok(saved));
+    assert_eq!(resolve(&text, saved.seed), Ok(saved));
     let edited = text.replace("profile = [", "profile = [\"wan\", ");
     let error = resolve(&edited, 0).unwrap_err().to_string();
     assert!(
         error.contains("`network.links`: conflicts with `wan`"),
         "{error}"
     );
-}
-
-#[test]
-fn scenario_that_was_saved_before_links_had_a_bandwidth_is_read() {
-    let saved = resolve("profile = []", 1).unwrap();
-    let text = saved.to_toml();
-    let (before, table) = text.split_once("[peer_links]").unwrap();
-    let (_, after) = table.split_once("\n\n").unwrap();
-    let read = Scenario::from_toml(&Gamekeeper::default(), &format!("{before}{after}"));
-    assert_eq!(read, Ok(saved));
 }
 
 #[test]

@@ -345,8 +345,6 @@ impl System for Executables {
     type Settings = Settings;
     type Inspection = Inspection;
 
-    const ADDED_KEYS: &[&str] = &["minority_outage", "pauses_interrupt", "tcp_backoff"];
-
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.spec.settings.iter().map(|(name, values)| {
             let index = fork(seed, &format!("setting {name}")).below(values.len() as u64);

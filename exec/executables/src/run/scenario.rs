@@ -26,10 +26,8 @@ pub struct Settings {
     #[serde(default)]
     pub timer_slack_us: u32,
     /// Whether pauses interrupt system calls as `SIGSTOP` does. A paused virtual machine does not.
-    #[serde(default)]
     pub pauses_interrupt: bool,
     /// Whether TCP doubles its wait after each lost retransmission, as on Linux.
-    #[serde(default)]
     pub tcp_backoff: bool,
     /// The Unix time at the start, in seconds, if it comes from the calendar or the command line.
     #[serde(default, skip_serializing_if = "Option::is_none")]

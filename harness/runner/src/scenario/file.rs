@@ -292,8 +292,7 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         let seed = file.seed(system)?;
         let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
-        let mut sampled = system.sample(seed).to_table();
-        sampled.retain(|key, _| file.has_key(key) || !S::ADDED_KEYS.contains(&key));
+        let sampled = system.sample(seed).to_table();
         add_missing("", &sampled, &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
         if problems.0.is_empty() {
