@@ -7,19 +7,6 @@ use gamekeeper_reports::system::Meaning;
 /// Returns what the property requires and, if known, the usual cause of a violation. Returns `None`
 /// for an unknown name, such as one from another version.
 pub fn meaning(property: &str) -> Option<Meaning> {
-    let property = match property {
-        // Older run directories use this name.
-        "ExplainedDamage" => "ExplainedCorruption",
-        // Older run directories have one invariant for all liveness promises.
-        "Liveness" => {
-            return Some(Meaning {
-                requires: "a healthy quorum has a leader that commits, its clients receive \
-                           responses, and sessions expire neither late nor early",
-                usual_cause: Some("a dropped message or request, or a timer that was not set"),
-            });
-        }
-        current => current,
-    };
     let code = property.split(' ').next();
     let known = Property::ALL
         .iter()
@@ -48,7 +35,6 @@ mod tests {
         assert!(property.requires.contains("never sees an older state"));
         assert_eq!(property.usual_cause, None);
         assert!(meaning("Agreement").unwrap().usual_cause.is_some());
-        assert!(meaning("Liveness").is_some());
         assert_eq!(meaning("of next year"), None);
     }
 }

@@ -104,8 +104,6 @@ invariants! {
     LateResponse(ClientsEnsemble, "a learner responds only if a leader has heard of the session within a third of its timeout and the margin, and notifies later only a client that has stopped pinging", "a lease that was extended without a report, or an exception to the gate"),
     SessionPassword(ClientsEnsemble, "a session is attached only for a client that has its password", "a path through the handshake that skips the password check"),
     ExpiryDuringStall(ClientsEnsemble, "a sole voter expires no session while a disk write has taken more than a tick, and no leader does while its quorum is unresponsive", "a timeout that runs while no client can reattach"),
-    // Older run directories have the second name.
-    #[strum(to_string = "BoundedLeaderWait", serialize = "BoundedHold")]
     BoundedLeaderWait(ClientsEnsemble, "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ReadOnlyEnds(ClientsEnsemble, "read-only connections are closed once there is a leader", "a connection that outlives read-only mode without a session lease"),
     PingBehindWatches(ClientsEnsemble, "the response to a ping reveals no zxid whose notification is still to be sent", "a ping that is answered with the last applied zxid"),

@@ -92,8 +92,6 @@ impl Interpreter for Gamekeeper {
                 "CopyElects",
                 "RequestOrder",
                 "Expiry",
-                // Older run directories use this name.
-                "Liveness",
             ],
             liveness_properties: &[
                 "CopyElects",

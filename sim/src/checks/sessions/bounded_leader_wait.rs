@@ -83,10 +83,4 @@ mod tests {
         script.connect(2, SESSION, 40_000);
         script.assert_violates(Invariant::BoundedLeaderWait);
     }
-
-    #[test]
-    fn the_name_in_older_run_directories_still_parses() {
-        assert_eq!("BoundedHold".parse(), Ok(Invariant::BoundedLeaderWait));
-        assert_eq!(Invariant::BoundedLeaderWait.name(), "BoundedLeaderWait");
-    }
 }
