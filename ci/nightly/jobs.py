@@ -270,7 +270,7 @@ def sweep_shard(shard, job):
 
 
 def check_scenarios(job):
-    """Checks that each scenario tests its story. This is outside the budget, so that a small one cannot fail it."""
+    """Checks that each scenario covers its case. This is outside the budget, so that a small one cannot fail it."""
     for path in sorted(Path("scenarios").glob("*.toml")):
         for count in STORY_SEEDS:
             summary = job.sweep(path.stem, job.plan.first, count, "--scenario", path, "--resume")
@@ -280,14 +280,14 @@ def check_scenarios(job):
             if gap is None:
                 break
         else:
-            job.status.problems.append(f"`{path}` no longer tests its story: none of {count} runs {gap}.")
+            job.status.problems.append(f"`{path}` no longer covers its case: none of {count} runs {gap}.")
     # These runs are expected to be invalid, so they stay outside the results.
     keep = job.directory / "negative"
     done = job.run("ci/simulator/negative.sh", str(NEGATIVE_SEEDS), codes=(0, 1), BINARY=SIM, KEEP=keep)
     job.show(done.stdout)
     if done.returncode:
         job.status.problems.append(
-            "A file in `scenarios/negative` no longer tests its story: no run violates a property."
+            "A file in `scenarios/negative` no longer covers its case: no run violates a property."
         )
 
 
