@@ -24,13 +24,14 @@ import os
 import sys
 from pathlib import Path
 
-from figures import FIGURES, GAP, find_failures, format_table
+from figures import FIGURES, GAP, find_failures, format_readme_cells, format_table
 from plans import PLANS
 from simulation import SetupError, describe_gamekeeper, describe_zookeeper, find_binary, simulate
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 PAGE = ROOT / "docs/server/availability.md"
+README_PLANS = ("kill-leader-20", "power-leader-20", "latency-leader-2")
 TABLE_BEGIN = "<!-- ci/twin/compare.py writes this table. -->"
 TABLE_END = "<!-- End of the table. -->"
 
@@ -75,6 +76,16 @@ def format_page(gamekeeper, zookeeper):
     if not end:
         raise SetupError(f"{PAGE} needs the lines `{TABLE_BEGIN}` and `{TABLE_END}` around its table")
     return f"{before}{TABLE_BEGIN}\n\n{format_table(PLANS, gamekeeper.runs, zookeeper.runs)}\n\n{TABLE_END}{after}"
+
+
+def check_readme(gamekeeper, zookeeper):
+    """Returns whether the README quotes the recorded figures."""
+    readme = (ROOT / "README.md").read_text().replace("**", "")
+    rows = {name: format_readme_cells(gamekeeper.runs[name], zookeeper.runs[name]) for name in README_PLANS}
+    outdated = [name for name, cells in rows.items() if cells not in readme]
+    for name in outdated:
+        print(f"FAIL the row of {name} in README.md is outdated; replace its figures with {rows[name]}")
+    return not outdated
 
 
 def record_zookeeper(options, gamekeeper, zookeeper):
@@ -151,6 +162,8 @@ def main():
         return 0
     if not options.record and page != PAGE.read_text():
         print("FAIL the table in docs/server/availability.md is outdated; run ci/twin/compare.py --write-table")
+        return 1
+    if not options.record and not check_readme(gamekeeper, zookeeper):
         return 1
     return 0 if check_gamekeeper(options, gamekeeper, zookeeper) else 1
 

@@ -34,13 +34,14 @@ class Figure:
 
 
 GAP = Figure("gap", "write gap", margin=2, tolerance=0.6, jitter_tolerance=2, factor=1)
+READ_STALL = Figure("read_stall", "read stall", margin=3, tolerance=2, jitter_tolerance=10)
 DROPS = Figure("drops", "disconnections", margin=3, tolerance=2, jitter_tolerance=4)
 EXPIRED = Figure("expired", "expired sessions", margin=1, tolerance=0, jitter_tolerance=0)
 OVERLAP = Figure("overlap", "lock overlap", margin=0.5, tolerance=0, jitter_tolerance=0)
 FIGURES = [
     GAP,
     Figure("write_stall", "write stall", margin=3, tolerance=2, jitter_tolerance=6),
-    Figure("read_stall", "read stall", margin=3, tolerance=2, jitter_tolerance=10),
+    READ_STALL,
     # This figure varies the most, because only one client opens sessions.
     Figure("open_stall", "session stall", margin=5, tolerance=10, jitter_tolerance=15),
     DROPS,
@@ -87,13 +88,21 @@ def format_table(plans, our_runs, zookeeper_runs):
     return "\n".join(lines)
 
 
-def format_row(plan, ours, zookeeper):
-    def format_pair(figure):
-        return f"{figure.summarise(ours):g} / {figure.summarise(zookeeper):g}"
+def format_pair(figure, ours, zookeeper):
+    return f"{figure.summarise(ours):g} / {figure.summarise(zookeeper):g}"
 
+
+def format_readme_cells(ours, zookeeper):
+    """Returns the figures of a plan as the README's table has them, without emphasis."""
+    gap, stall, drops = (format_pair(figure, ours, zookeeper) for figure in (GAP, READ_STALL, DROPS))
+    return f"| {gap} s | {stall} s | {drops} |"
+
+
+def format_row(plan, ours, zookeeper):
     def format_entry(figure):
-        return figure.label if figure in (GAP, DROPS) else f"{figure.label} ({format_pair(figure)})"
+        return figure.label if figure in (GAP, DROPS) else f"{figure.label} ({format_pair(figure, ours, zookeeper)})"
 
     worse = ", ".join(format_entry(figure) for figure in FIGURES if figure.is_worse(ours, zookeeper))
     better = ", ".join(format_entry(figure) for figure in FIGURES if figure.is_worse(zookeeper, ours))
-    return f"| `{plan.name}` | {plan.description} | {format_pair(GAP)} | {format_pair(DROPS)} | {worse} | {better} |"
+    gap, drops = (format_pair(figure, ours, zookeeper) for figure in (GAP, DROPS))
+    return f"| `{plan.name}` | {plan.description} | {gap} | {drops} | {worse} | {better} |"

@@ -5,6 +5,7 @@
 //! runs show that faults are injected, histories are recorded and violations are found. Every file
 //! in `scenarios/negative` must be in the table below.
 
+use crate::readme::README;
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
@@ -46,6 +47,14 @@ fn negative_scenarios_fail_for_the_expected_reason() {
             properties.contains(&code),
             "{name}, seed {seed}: unexpected property {property}: {records:?}"
         );
+        if name == "rollback.toml" {
+            let verdict = format!("verdict    {}", run.outcome.verdict);
+            assert!(
+                README.contains(&verdict),
+                "the output of seed {seed} in README.md is outdated; replace it with this line and \
+                 the first record, without its numbers:\n{verdict}\n{records:?}"
+            );
+        }
     }
 }
 
