@@ -141,7 +141,7 @@ class NightlyTest(unittest.TestCase):
 
     def test_panics_in_two_lines_stay_two_failures_when_an_edit_moves_one(self):
         def panic_at(line):
-            return INVALID | {"symptom": {"kind": "panic", "location": f"a.rs:{line}", "error": None}}
+            return INVALID | {"symptom": {"kind": "panic", "location": f"a.rs:{line}", "error": None, "wording": ""}}
 
         self.expect(["fixed: 2."], outcomes={1: panic_at(10), 2: panic_at(20)})
         self.commit("edit")

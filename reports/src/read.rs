@@ -73,7 +73,7 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
     Ok(Run {
         outcome,
         scenario,
-        commit: commit_of(&dir.revision()).into(),
+        commit: commit_of(&dir.revision()?).into(),
         meaning,
         history,
         events,

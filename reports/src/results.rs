@@ -4,9 +4,6 @@
 //! killed sweep therefore loses only the runs that were in progress. An unterminated last line is a
 //! partial write and is ignored. Only the first line is ever replaced: when a sweep is extended, and
 //! when an open sweep reaches its limit.
-//!
-//! Files written by older versions remain readable because every new field has a default. Any other
-//! change requires a new `VERSION`.
 
 use crate::output;
 use crate::rundir::{Error, Outcome, without_position};
@@ -97,7 +94,6 @@ pub struct Sweep {
     /// seed.
     pub shard: (u64, u64),
     /// The properties that the runs check, under their names in verdicts.
-    #[serde(default)]
     pub properties: Vec<String>,
     /// Rare code paths that a run can reach.
     pub probes: Vec<String>,

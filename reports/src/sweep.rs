@@ -48,7 +48,6 @@ pub struct Failure {
     /// The smallest seeds, sorted.
     pub seeds: Vec<u64>,
     /// Whether `seeds` are the numbers of trials.
-    #[serde(default)]
     pub is_trial: bool,
     /// The position of its first run among all runs in the order of their seeds, from 1.
     pub first_run: u64,
@@ -103,7 +102,6 @@ pub struct SweepSummary {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files_not_run: Vec<String>,
     /// Results files that lack their first line, so that it is unknown which runs they should have.
-    #[serde(default)]
     pub empty_files: Vec<String>,
     pub verdicts: BTreeMap<String, u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -132,17 +130,13 @@ pub struct SweepSummary {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub event_counts: BTreeMap<String, EventCounts>,
     /// Runs with at least one operator action.
-    #[serde(default)]
     pub operated_runs: u64,
     /// Kinds of operator actions, with the number of runs that had them.
-    #[serde(default)]
     pub actions: BTreeMap<String, u64>,
     /// For each liveness check, the virtual time during which its preconditions held, over all
     /// runs.
-    #[serde(default)]
     pub armed_ns: BTreeMap<String, u64>,
     /// Exemptions from checks, with the number of runs that used them.
-    #[serde(default)]
     pub exemptions: BTreeMap<String, u64>,
     /// Rare code paths, with the number of runs that executed them.
     pub probes: BTreeMap<String, u64>,
@@ -165,7 +159,6 @@ pub struct SweepSummary {
     /// The signatures that are listed as known, and that no run had.
     pub absent: Vec<String>,
     /// Sorted by frequency.
-    #[serde(default)]
     pub excused: Vec<Excused>,
     /// The number of runs with each note about a limit of the simulator.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

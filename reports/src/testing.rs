@@ -31,7 +31,7 @@ kind = "mix"
 clients = 2
 "#;
 
-const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","symptom":{"kind":"message","text":""},"property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"faults_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
+const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","symptom":{"kind":"message","text":""},"property":"P5 monotonic-reads","evidence":[{"text":"went back"},{"cites":{"time":2500000999,"source":"client","process":1,"record":7},"text":"notified of /HOSTILE at 0x200000001"}],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"faults_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{},"stops":0,"halts":0,"bare_quorum_kills":0,"messages":{},"setup_ns":0,"cpu_ns":0,"checker_ns":0}
 "#;
 
 const HISTORY: &str = r#"{"process":1,"time":100000000,"server":1,"kind":{"Connected":{"session":1}},"text":"connected"}

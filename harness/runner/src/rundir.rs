@@ -44,7 +44,7 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
         scenario: Scenario::from_toml(system, scenario.text()?)
             .map_err(|error| Error::file(&scenario.path, error))?,
         outcome: dir.outcome()?,
-        revision: dir.revision(),
+        revision: dir.revision()?,
     };
     system.interpreter().history(&dir.file(HISTORY)?)?;
     system.interpreter().events(&dir)?;

@@ -16,10 +16,6 @@
 //! | `listings.json` | only for executables: the entries of each real directory that was listed | |
 //! | `compose.json` | only for a Compose file: the resolved project, which may hold passwords; mode 0600 | |
 //!
-//! Directories written by older versions remain readable: a new field has a default, a renamed
-//! field has an alias, and an event of an unknown kind becomes [`Event::Other`]. Any other change
-//! requires a new [`VERSION`].
-//!
 //! An error is one line with the file name and, if applicable, the line number. A truncated file is
 //! an error.
 
@@ -198,12 +194,9 @@ impl RunDir {
         outcome.map_err(|error| file.malformed(error.line().max(1), without_position(&error)))
     }
 
-    /// Returns the revision, or `unknown` for an old directory without that file.
-    pub fn revision(&self) -> String {
-        let file = self.file(REVISION);
-        file.map_or("unknown".into(), |file| {
-            String::from_utf8_lossy(&file.bytes).trim().to_string()
-        })
+    /// Returns the commit and the hash of the binary that wrote the directory.
+    pub fn revision(&self) -> Result<String, Error> {
+        Ok(self.file(REVISION)?.text()?.trim().to_string())
     }
 
     /// Reads the events that servers reported, one per line.
