@@ -147,10 +147,7 @@ impl Hello {
         let from = ServerId(input.get_u16());
         let to = ServerId(input.get_u16());
         let method = input.get_u8();
-        // Builds from before version negotiation send zero here, and speak only one version.
-        let oldest = Some(input.get_u16())
-            .filter(|oldest| *oldest != 0)
-            .unwrap_or(newest);
+        let oldest = input.get_u16();
         input.advance(5);
         if input.get_u32() != crc32fast::hash(&bytes[..HELLO_BYTES - 4]) {
             return Err(HelloError::Checksum);
