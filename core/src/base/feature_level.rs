@@ -10,6 +10,12 @@ use std::fmt;
 /// and precede the version in every release.
 const SNAPSHOT_BEGIN: &[u8] = b"\x01GKSB";
 
+/// Returns the version of the snapshot body that begins with these bytes, whichever release wrote it.
+pub(crate) fn snapshot_body_version(body: &[u8]) -> Option<u32> {
+    let version = body.get(4..)?.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk()?;
+    Some(u32::from_be_bytes(*version))
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FeatureLevel(pub u32);
 
@@ -29,17 +35,16 @@ impl FeatureLevel {
     /// Returns the feature level that is required to load a snapshot body. This works even if a
     /// later release wrote the snapshot.
     pub fn of_snapshot(body: &[u8]) -> FeatureLevel {
-        let version = body
-            .get(4..)
-            .and_then(|record| record.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk())
-            .map_or(0, |version| u32::from_be_bytes(*version));
-        FeatureLevel::of_snapshot_version(version)
+        snapshot_body_version(body)
+            .and_then(FeatureLevel::of_snapshot_version)
+            .unwrap_or_default()
     }
 
-    /// The inverse of [`FeatureLevel::snapshot_version`]. Snapshot versions older than that of the
-    /// first level also map to the first level.
-    pub fn of_snapshot_version(version: u32) -> FeatureLevel {
-        FeatureLevel(version.saturating_sub(2)).max(FeatureLevel::FIRST)
+    /// The inverse of [`FeatureLevel::snapshot_version`]. The versions before that of the first
+    /// level were never published, and have no level.
+    pub fn of_snapshot_version(version: u32) -> Option<FeatureLevel> {
+        let level = FeatureLevel(version.saturating_sub(2));
+        (level >= FeatureLevel::FIRST).then_some(level)
     }
 
     pub(crate) fn write(self, out: &mut Writer) {

@@ -21,9 +21,6 @@ use crate::service::tree::{DataTree, SnapshotId, TreeLoader};
 use bytes::Bytes;
 
 const MAGIC: i32 = 0x474b_5342;
-/// Version 1 had the nodes in the order of their paths, and version 2 had no lineage. Each later
-/// version corresponds to one feature level.
-const VERSION_MAX: i32 = FeatureLevel::LATEST.snapshot_version();
 
 const TAG_PAD: u8 = 0;
 const TAG_BEGIN: u8 = 1;
@@ -39,7 +36,7 @@ pub enum SnapshotError {
     Malformed(#[from] JuteError),
     #[error("not a snapshot")]
     NotASnapshot,
-    #[error("unsupported snapshot version {0}")]
+    #[error("unsupported snapshot version {0}: use the build that wrote the snapshot")]
     Version(i32),
     #[error("invalid record length: {0} bytes")]
     RecordLength(u32),
@@ -278,9 +275,9 @@ fn read_begin(
         return Err(SnapshotError::NotASnapshot);
     }
     let version = from.int()?;
-    if !(1..=VERSION_MAX).contains(&version) {
-        return Err(SnapshotError::Version(version));
-    }
+    let level = FeatureLevel::of_snapshot_version(version as u32)
+        .filter(|level| *level <= FeatureLevel::LATEST)
+        .ok_or(SnapshotError::Version(version))?;
     let zxid = Zxid::from_wire(from.long()?);
     let sessions = from.long()?;
     let sessions_digest = from.long()? as u64;
@@ -295,6 +292,5 @@ fn read_begin(
     if from.left() > 0 {
         return Err(SnapshotError::NotASnapshot);
     }
-    let level = FeatureLevel::of_snapshot_version(version as u32);
     Ok((header, TreeLoader::new(zxid, tree_digest, level, hash_key)))
 }

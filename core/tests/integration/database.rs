@@ -720,10 +720,11 @@ fn other_snapshot_versions_are_errors() {
     let mut database = Database::new();
     let id = database.snapshot_begin();
     let mut body = take(&mut database, id, 1 << 16);
-    body[12] = 1; // The version's last byte.
-    assert_eq!(Database::load(&body).as_ref(), Ok(&database));
-    body[12] = 9;
-    assert_eq!(Database::load(&body), Err(SnapshotError::Version(9)));
+    for version in [1_u8, 2, 9] {
+        body[12] = version; // The version's last byte.
+        let expected = SnapshotError::Version(version.into());
+        assert_eq!(Database::load(&body), Err(expected));
+    }
     body[5] = 0;
     assert_eq!(Database::load(&body), Err(SnapshotError::NotASnapshot));
     assert_eq!(Database::load(b""), Err(SnapshotError::Truncated));

@@ -9,8 +9,8 @@ use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::disk::CORRUPT_PREFIX;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
-    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
-    check_format, read_file,
+    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, check_complete, check_format,
+    needs_whole_file, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_tokio::disk::{TokioDisk, volume_of};
@@ -126,8 +126,12 @@ impl StoreDirs {
     /// could take the files for corrupt or misplaced.
     pub fn check_formats(&self) -> anyhow::Result<()> {
         for (name, path) in &self.files() {
-            check_format(name, &read_start(path, HEADERS_BYTES_MAX))
-                .map_err(|error| at(path.parent().unwrap_or(&self.dir), explain_format(error)))?;
+            let mut bytes = read_start(path, HEADERS_BYTES_MAX);
+            if needs_whole_file(&bytes) {
+                bytes = read_start(path, usize::MAX);
+            }
+            check_format(name, &bytes)
+                .map_err(|error| at(path.parent().unwrap_or(&self.dir), error))?;
         }
         Ok(())
     }
@@ -368,20 +372,6 @@ fn read_start(path: &Path, length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
     read.map_or_else(|_| Vec::new(), |_| bytes)
-}
-
-/// Describes a format error. The unpublished formats of the directory have a remedy of their own.
-fn explain_format(error: StoreError) -> String {
-    if let StoreError::UnknownFormat { file, found, .. } = &error
-        && file.starts_with("epoch.")
-        && matches!(found, 1..=3)
-    {
-        return format!(
-            "{file} has format version {found}, which was never published; nothing was changed. Run \
-             `gamekeeper export` with the build that wrote it, and import the result into empty directories"
-        );
-    }
-    error.to_string()
 }
 
 #[cfg(test)]

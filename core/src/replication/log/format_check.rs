@@ -3,26 +3,46 @@
 use super::interface::StoreError;
 use super::names::{self, FileKind};
 use super::{epochs, high_water_mark, segment, snapshot_files};
+use bytes::Bytes;
 
 /// The number of bytes to read from the start of a file in order to get all of its headers.
 pub const HEADERS_BYTES_MAX: usize = high_water_mark::FILE_BYTES as usize;
 
-/// Checks the format version of a file, given the bytes at its start.
+/// Returns whether [`check_format`] needs all of the file that starts with these bytes.
+pub fn needs_whole_file(start: &[u8]) -> bool {
+    snapshot_files::unpublished_version_of(start).is_some()
+}
+
+/// Checks the format version of a file, given the bytes at its start (see [`needs_whole_file`]).
 ///
 /// # Errors
 /// If the file is intact but has another format. Without this check, recovery would treat such a
 /// file as corrupt and replace it.
 pub fn check_format(file: &str, bytes: &[u8]) -> Result<(), StoreError> {
+    let unpublished = |found| StoreError::UnpublishedFormat {
+        file: file.into(),
+        found,
+    };
     let (found, supported) = match (file, names::parse(file)) {
         (names::EPOCH_A | names::EPOCH_B, _) => (epochs::format_of(bytes), epochs::FORMAT),
         (names::MARK, _) => (high_water_mark::format_of(bytes), high_water_mark::VERSION),
         (_, FileKind::Segment(_)) => (segment::format_of(bytes), segment::VERSION),
-        (_, FileKind::Snapshot { .. }) => {
+        (_, FileKind::Snapshot { generation, zxid }) => {
+            // Only the trailer's checksum covers the body's version. Without verifying it, one
+            // flipped bit would stop a server that can recover from an older snapshot.
+            if let Some(found) = snapshot_files::unpublished_version_of(bytes)
+                && snapshot_files::read(&Bytes::copy_from_slice(bytes), generation, zxid).is_some()
+            {
+                return Err(unpublished(found));
+            }
             (snapshot_files::format_of(bytes), snapshot_files::VERSION)
         }
         _ => return Ok(()),
     };
     match found {
+        Some(found @ 1..=3) if matches!(file, names::EPOCH_A | names::EPOCH_B) => {
+            Err(unpublished(found))
+        }
         Some(found) if found != supported => Err(StoreError::UnknownFormat {
             file: file.into(),
             found,

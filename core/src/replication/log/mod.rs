@@ -62,7 +62,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use format_check::{HEADERS_BYTES_MAX, check_format};
+pub use format_check::{HEADERS_BYTES_MAX, check_format, needs_whole_file};
 pub use inspect::{FileContent, read_epochs, read_file};
 pub use interface::{
     EpochRecord, InstallError, LogCommand, LogEvent, Recovered, StoreCommand, StoreConfig,

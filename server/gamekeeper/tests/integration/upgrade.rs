@@ -9,6 +9,7 @@ use crate::operator::{EPHEMERAL, SUPER_DIGEST, get_as};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::base::FeatureLevel;
 use gamekeeper_core::proto::{Acl, CreateMode, Id, perms};
+use gamekeeper_core::replication::log::HEADERS_BYTES_MAX;
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeSet;
 use std::fs;
@@ -297,6 +298,38 @@ fn earlier_formats_are_rejected_untouched() {
         assert_rejected_untouched(&expected, |dir| {
             set_format(&format!("{dir}/epoch.a"), format, length);
             set_format(&format!("{dir}/epoch.b"), format, length);
+        });
+    }
+}
+
+/// Returns an intact snapshot file of generation 0 and zxid 1, whose body has this version.
+fn snapshot_file(version: u32) -> Vec<u8> {
+    let crc = |bytes: &[u8]| crc32fast::hash(bytes).to_le_bytes();
+    let mut header = b"GKSNAP1\0".to_vec();
+    header.extend(1_u32.to_le_bytes());
+    header.extend(0_u64.to_le_bytes());
+    header.extend(1_u64.to_le_bytes());
+    let header_crc = crc(&header);
+    header.extend(header_crc);
+    let mut body = b"\0\0\0\x31\x01GKSB".to_vec();
+    body.extend(version.to_be_bytes());
+    // The checksum must lie beyond the part of a file that is read for its headers.
+    body.resize(HEADERS_BYTES_MAX, 0);
+    let mut trailer = b"SNPEND1\0".to_vec();
+    trailer.extend((body.len() as u64).to_le_bytes());
+    trailer.extend(crc(&body));
+    let trailer_crc = crc(&[&header[..], &trailer[..]].concat());
+    trailer.extend(trailer_crc);
+    [header, body, trailer].concat()
+}
+
+#[test]
+fn earlier_snapshot_versions_are_rejected_untouched() {
+    let name = "snap.0000000000000000.0000000000000001";
+    for version in [1, 2] {
+        let expected = format!("{name} has format version {version}, which was never published");
+        assert_rejected_untouched(&expected, |dir| {
+            fs::write(format!("{dir}/{name}"), snapshot_file(version)).expect("writes");
         });
     }
 }
