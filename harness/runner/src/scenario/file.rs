@@ -42,8 +42,9 @@ impl fmt::Display for ScenarioError {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ScenarioFile {
     table: Table,
-    /// The line number of each key path, such as `plan[2].fault.target`.
-    lines: BTreeMap<String, usize>,
+    text: String,
+    /// The offset in `text` of each key path, such as `plan[2].fault.target`.
+    offsets: BTreeMap<String, usize>,
 }
 
 impl ScenarioFile {
@@ -62,10 +63,14 @@ impl ScenarioFile {
         if !errors.is_empty() {
             return Err(malformed(errors));
         }
-        let mut lines = BTreeMap::new();
-        find_lines(text, "", spanned.get_ref(), &mut lines);
+        let mut offsets = BTreeMap::new();
+        find_offsets("", spanned.get_ref(), &mut offsets);
         let table = toml::from_str(text).map_err(|error| malformed(vec![error]))?;
-        Ok(ScenarioFile { table, lines })
+        Ok(ScenarioFile {
+            table,
+            text: text.into(),
+            offsets,
+        })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -74,7 +79,7 @@ impl ScenarioFile {
 
     /// True if the file sets this key or table, such as `timing` or `timing.tick_ms`.
     pub fn has_key(&self, key: &str) -> bool {
-        self.lines.contains_key(key)
+        self.offsets.contains_key(key)
     }
 
     /// Returns the value of a key such as `timing.tick_ms`, if the file sets it and it has this type.
@@ -258,15 +263,15 @@ impl ScenarioFile {
 
     /// Builds an error sorted by line. A missing key is reported at the line of its table.
     fn error(&self, problems: &[Problem]) -> ScenarioError {
-        let line_of = |key: &str| {
+        let line_of_key = |key: &str| {
             let ends = key.match_indices(['.', '[']).map(|(at, _)| at);
             ends.map(|end| &key[..end])
                 .chain([key])
                 .rev()
-                .filter_map(|key| self.lines.get(key))
-                .next()
+                .find_map(|key| self.offsets.get(key))
+                .map(|offset| line_of(&self.text, *offset))
         };
-        let mut sorted: Vec<_> = problems.iter().map(|p| (line_of(&p.key), p)).collect();
+        let mut sorted: Vec<_> = problems.iter().map(|p| (line_of_key(&p.key), p)).collect();
         sorted.sort_by_key(|(line, _)| *line);
         let texts = sorted.iter().map(|(line, problem)| match line {
             Some(line) => format!("line {line}: {problem}"),
@@ -526,18 +531,18 @@ fn line_of(text: &str, at: usize) -> usize {
         + 1
 }
 
-fn find_lines(text: &str, path: &str, table: &DeTable<'_>, lines: &mut BTreeMap<String, usize>) {
+fn find_offsets(path: &str, table: &DeTable<'_>, offsets: &mut BTreeMap<String, usize>) {
     for (key, value) in table {
         let path = format!("{path}{}", key.get_ref());
-        lines.insert(path.clone(), line_of(text, key.span().start));
+        offsets.insert(path.clone(), key.span().start);
         match value.get_ref() {
-            DeValue::Table(inner) => find_lines(text, &format!("{path}."), inner, lines),
+            DeValue::Table(inner) => find_offsets(&format!("{path}."), inner, offsets),
             DeValue::Array(elements) => {
                 for (index, element) in elements.iter().enumerate() {
                     let path = format!("{path}[{index}]");
-                    lines.insert(path.clone(), line_of(text, element.span().start));
+                    offsets.insert(path.clone(), element.span().start);
                     if let DeValue::Table(inner) = element.get_ref() {
-                        find_lines(text, &format!("{path}."), inner, lines);
+                        find_offsets(&format!("{path}."), inner, offsets);
                     }
                 }
             }
