@@ -30,6 +30,9 @@ pub struct Limits {
     pub second_cpu: Duration,
     /// The resident memory of the worker.
     pub run_bytes: u64,
+    /// The virtual memory of the worker. mimalloc grants a reservation of any size, such as for a
+    /// length that a client has sent, and that memory does not become resident.
+    pub address_space_bytes: u64,
 }
 
 impl Limits {
@@ -42,6 +45,7 @@ impl Limits {
         blocked_samples: 600,
         second_cpu: Duration::from_secs(60 * Limits::SLOWDOWN),
         run_bytes: 4 << 30,
+        address_space_bytes: 16 << 30,
     };
 }
 

@@ -5,6 +5,7 @@ use super::{Job, Report, send};
 use crate::scenario::Scenario;
 use gamekeeper_runner::{Keep, Run};
 use gamekeeper_world::steps::StepCounter;
+use rlimit::Resource;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsFd;
@@ -50,6 +51,7 @@ fn serve(execute: impl FnOnce(&Scenario, Keep, Prepare) -> Run + Send + 'static)
     let mut line = String::new();
     BufReader::new(&socket).read_line(&mut line)?;
     let job: Job = serde_json::from_str(&line)?;
+    limit_address_space(job.limits.address_space_bytes)?;
 
     let mut counter = StepCounter {
         stop_at: job.stop_at,
@@ -91,6 +93,12 @@ fn serve(execute: impl FnOnce(&Scenario, Keep, Prepare) -> Run + Send + 'static)
         }
     }
     Ok(())
+}
+
+/// Makes a larger allocation fail, which aborts the worker.
+fn limit_address_space(bytes: u64) -> io::Result<()> {
+    let (soft, hard) = Resource::AS.get()?;
+    Resource::AS.set(soft.min(bytes), hard)
 }
 
 fn report_of(run: Run) -> io::Result<Report> {

@@ -20,3 +20,7 @@ mod sim_ci;
 mod supervisor;
 mod sweep;
 mod triggers;
+
+/// The allocator of `sim`, because the tests of the limits on memory use this binary as the worker.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -96,6 +96,13 @@ fn unbounded_allocation_is_found() {
 }
 
 #[test]
+fn huge_reservation_is_found() {
+    assert_found(Limits::DEFAULT, ENDLESS_STEP, |_| {
+        black_box(Vec::<u64>::with_capacity(u32::MAX as usize));
+    });
+}
+
+#[test]
 fn unbounded_recursion_is_found() {
     fn recurse() {
         if black_box(true) {
