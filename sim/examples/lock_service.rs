@@ -103,7 +103,10 @@ async fn use_lock(mut task: Task, protected: Arc<Protected>) {
 
 #[test]
 fn no_client_uses_the_lock_after_the_next_holder() {
-    testing::check(include_str!("lock_service.toml"), 0..3, || {
+    // A seed takes several seconds in an unoptimised build, so only CI runs more than one.
+    let is_full = std::env::var_os("FULL_TESTS").is_some();
+    let seeds = if is_full { 0..3 } else { 0..1 };
+    testing::check(include_str!("lock_service.toml"), seeds, || {
         let protected = Arc::new(Protected::default());
         move |task| use_lock(task, protected.clone())
     });

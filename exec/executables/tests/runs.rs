@@ -38,6 +38,7 @@ use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
 use gamekeeper_runner::{Keep, Run, System, rundir, shrink, sweep};
+use gamekeeper_testing::size;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -894,7 +895,11 @@ fn invalid_system_file_gives_one_line_that_names_the_problem() {
 
 #[test]
 fn binary_replays_its_own_runs_and_points_to_sim_for_others() {
-    let Some((_, dir)) = system("binary", &COUNTER.replace("$SYNC", "sync")) else {
+    let text = COUNTER.replace("$SYNC", "sync").replace(
+        "faults_ms = 8000",
+        size("faults_ms = 500", "faults_ms = 8000"),
+    );
+    let Some((_, dir)) = system("binary", &text) else {
         return;
     };
     let sim_exec = |line: &str| {

@@ -2,6 +2,7 @@
 
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
+use gamekeeper_testing::size;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -13,9 +14,14 @@ const ROLLBACK: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../scenarios/negative/rollback.toml"
 );
-/// A valid scenario whose runs are cheap.
-const SHORT: &str =
-    "plan = []\nprofile = []\nphases.faults_ms = 1000\nworkloads = [{ clients = 1 }]";
+
+/// Returns a valid scenario whose runs are cheap.
+fn short_scenario() -> String {
+    let cluster = size("\ncluster = { voters = 1, observers = 0 }", "");
+    format!(
+        "plan = []\nprofile = []\nphases.faults_ms = 1000\nworkloads = [{{ clients = 1 }}]{cluster}"
+    )
+}
 
 fn sim(args: &[&str]) -> Output {
     sim_in(&std::env::temp_dir(), args)
@@ -276,7 +282,7 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
         failure(&ran, "verdict    invalid: "),
         "{ran}"
     );
-    let short = &write_in(&temp, "short.toml", SHORT);
+    let short = &write_in(&temp, "short.toml", short_scenario());
     let valid = sim(&["shrink", "--seed", "1", "--scenario", short, "--out", out]);
     assert_eq!(valid.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&valid.stderr).contains("is valid"));
@@ -381,7 +387,7 @@ fn all_scenario_files_are_valid() {
 /// Runs a command with a short, valid scenario, and returns its standard output.
 fn print_short(args: &[&str]) -> String {
     let dir = TempDir::new().unwrap();
-    let short = write_in(&dir, "short.toml", SHORT);
+    let short = write_in(&dir, "short.toml", short_scenario());
     let output = sim_in(dir.path(), &[args, &["--scenario", &short]].concat());
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     String::from_utf8(output.stdout).expect("standard output is UTF-8")
@@ -432,7 +438,7 @@ fn command_without_a_seed_prints_a_random_one_first() {
 #[test]
 fn valid_results_fit_a_terminal() {
     let dir = TempDir::new().unwrap();
-    write_in(&dir, "short.toml", SHORT);
+    write_in(&dir, "short.toml", short_scenario());
     for (command, rows_max) in [
         ("--seed 1 --scenario short.toml --out run", 20),
         ("replay run", 20),

@@ -8,13 +8,16 @@ use gamekeeper_testing::size;
 use std::thread;
 
 fn seeds() -> std::ops::Range<u64> {
-    size(101, 100)..103
+    size(102..104, 100..103)
 }
 
 /// A short run with many faults.
 fn scenario(seed: u64) -> Scenario {
     let file = ScenarioFile::parse(size(
-        "[phases]\nfaults_ms = 1000\nwarmup_ms = 500\n",
+        "profile = []
+         cluster = { voters = 3, observers = 0 }
+         phases = { faults_ms = 1000, warmup_ms = 500 }
+         workloads = [{ clients = 2 }]",
         "[phases]\nfaults_ms = 6000\nwarmup_ms = 2500\n",
     ));
     file.and_then(|file| file.complete(&Gamekeeper::default(), seed, 6000))
@@ -79,19 +82,28 @@ fn recording_does_not_change_the_run() {
     }
 }
 
+/// Returns four generated storms with shortened phases.
+fn short_storms() -> Vec<Scenario> {
+    let system = Gamekeeper::default();
+    (101..)
+        .map(|seed| system.generate(seed, INTENSITY_NORMAL))
+        .filter(|scenario| scenario.settings.kind == Kind::Storm)
+        .take(4)
+        .map(|mut scenario| {
+            scenario.phases.warmup_ms = 500;
+            scenario.phases.faults_ms = 6_000;
+            scenario.plan = system.plan(&scenario);
+            scenario
+        })
+        .collect()
+}
+
 // As a unit test, this would compile the servers and clients of the simulator a second time.
 #[test]
 fn valid_runs_do_not_depend_on_the_checks() {
     let system = Gamekeeper::default();
-    for mut scenario in (101..)
-        .map(|seed| system.generate(seed, INTENSITY_NORMAL))
-        .filter(|scenario| scenario.settings.kind == Kind::Storm)
-        .take(size(1, 4))
-    {
+    for scenario in size(vec![scenario(102)], short_storms()) {
         let seed = scenario.seed;
-        scenario.phases.warmup_ms = 500;
-        scenario.phases.faults_ms = size(2_000, 6_000);
-        scenario.plan = system.plan(&scenario);
         let checked = system.run(&scenario, Keep::Outcome).outcome;
         let unchecked = Gamekeeper::with_checks(Checks::None)
             .run(&scenario, Keep::Outcome)
@@ -108,7 +120,7 @@ fn topics_hide_nothing_from_the_checks() {
     let filtered = Gamekeeper::default();
     let unfiltered = Gamekeeper::with_checks(Checks::Unfiltered);
     let scenarios = size(
-        vec![scenario(101)],
+        vec![scenario(102)],
         Vec::from_iter((0..12).map(|seed| filtered.generate(seed, INTENSITY_NORMAL))),
     );
     for scenario in scenarios {

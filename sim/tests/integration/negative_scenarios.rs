@@ -10,6 +10,7 @@ use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::ScenarioFile;
+use gamekeeper_testing::size;
 use std::fs;
 use std::path::PathBuf;
 
@@ -29,9 +30,11 @@ fn negative_scenarios_fail_for_the_expected_reason() {
     for (name, seed, properties) in NEGATIVE_SCENARIOS {
         let text = fs::read_to_string(directory().join(name)).expect("the scenario file exists");
         let file = ScenarioFile::parse(&text).expect("the scenario is valid");
-        let scenario = file
+        let mut scenario = file
             .complete(&Gamekeeper::default(), seed, 1000)
             .expect("the scenario is complete");
+        // After the violation, the run lasts until its recovery phase times out.
+        scenario.phases.recovery_ms = size(1000, scenario.phases.recovery_ms);
         let run = Gamekeeper::default().run(&scenario, Keep::Outcome);
         let Verdict::Invalid {
             property, records, ..

@@ -5,6 +5,7 @@ use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{
     Feature, INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile,
 };
+use gamekeeper_testing::size;
 use serde_json::Value;
 use strum::VariantArray;
 
@@ -134,7 +135,7 @@ fn any_single_key_keeps_its_value_and_gets_generated_features() {
     let keys_of = |scenario: &Scenario| leaves("", &serde_json::to_value(scenario).unwrap());
     for leaf in keys_of(&example).iter().filter(|(key, _)| key != "seed") {
         let line = format!("{} = {}", leaf.0, leaf.1);
-        let all = scenarios(&line, 12);
+        let all = scenarios(&line, size(6, 12));
         assert!(
             all.iter().all(|scenario| keys_of(scenario).contains(leaf)),
             "{line}"

@@ -6,6 +6,7 @@ use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::ScenarioFile;
+use gamekeeper_testing::size;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -60,15 +61,17 @@ fn check_scenario(path: &Path) {
 
 #[test]
 fn timeout_far_outside_the_timing_conditions_is_unknown() {
-    let text = r#"
-        profile = []
-        plan = []
-        cluster = { voters = 3, observers = 0, spares = 0 }
-        phases = { faults_ms = 5000 }
-        peer_links = { bytes_per_s = 10 }
-        workloads = [{ kind = "register", clients = 1 }]"#;
+    let phases = size("faults_ms = 100, recovery_ms = 10000", "faults_ms = 5000");
+    let text = format!(
+        "profile = []
+         plan = []
+         cluster = {{ voters = 3, observers = 0, spares = 0 }}
+         phases = {{ {phases} }}
+         peer_links = {{ bytes_per_s = 10 }}
+         workloads = [{{ kind = 'register', clients = 1 }}]"
+    );
     let system = Gamekeeper::default();
-    let file = ScenarioFile::parse(text).unwrap();
+    let file = ScenarioFile::parse(&text).unwrap();
     let scenario = file.resolve(&system, Some(0), None).unwrap();
     let verdict = system.run(&scenario, Keep::Outcome).outcome.verdict;
     assert!(

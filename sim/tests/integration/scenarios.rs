@@ -11,6 +11,7 @@ use gamekeeper_sim::scenario::{
     Feature, INTENSITY_NORMAL, Kind, Scenario, ScenarioError, ScenarioFile, Settings, Workload,
 };
 use gamekeeper_testing::size;
+use std::collections::BTreeMap;
 
 fn generate(seed: u64, intensity_permille: u32) -> Scenario {
     Gamekeeper::default().generate(seed, intensity_permille)
@@ -179,7 +180,7 @@ fn conflicting_values_are_rejected_with_the_reason() {
             "server 1 is named twice",
         ),
     ] {
-        for seed in 0..20 {
+        for seed in 0..size(2, 20) {
             let error = resolve(text, Some(seed)).unwrap_err().to_string();
             assert!(error.contains(reason) && !error.contains('\n'), "{error}");
         }
@@ -233,6 +234,16 @@ fn failing() -> Scenario {
                 && matches!(verdict(s), Verdict::Invalid { ref property, .. } if property == "P5")
         })
         .expect("one of many seeds plans both");
+    // The shrinker writes and parses the whole scenario for each candidate, so long plans are slow.
+    let mut counts = BTreeMap::new();
+    failing.plan.retain(|planned| {
+        let kind = planned.fault.kind();
+        let is_relevant = matches!(kind, FaultKind::Kill | FaultKind::Isolate);
+        let count = counts.entry(is_relevant.then_some(kind)).or_insert(0);
+        *count += 1;
+        *count <= size(2, usize::MAX)
+    });
+    failing.settings.operator.plan.truncate(size(1, usize::MAX));
     for planned in &mut failing.plan {
         // A server that a fault names cannot be removed.
         if let Fault::Kill { target, .. } | Fault::Isolate { target, .. } = &mut planned.fault {
@@ -305,10 +316,11 @@ fn shrunk_run_fails_no_later_and_counts_unplanned_faults() {
 
 #[test]
 fn shrinking_is_deterministic() {
-    let once = || shrink_with(&failing(), 60, verdict).unwrap();
+    let runs = size(15, 60);
+    let once = || shrink_with(&failing(), runs, verdict).unwrap();
     let first = once();
     assert_eq!(first, once());
-    assert!(first.reached_limit && first.runs == 60);
+    assert!(first.reached_limit && first.runs == runs);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{EventKind, INTENSITY_NORMAL, Scenario, ScenarioFile};
+use gamekeeper_testing::size;
 use std::collections::BTreeMap;
 
 const RESTART: &str =
@@ -13,10 +14,16 @@ const RESTART: &str =
 
 /// A short run in which a follower restarts, with these further faults.
 fn restart_with(faults: &str) -> Scenario {
+    restart_within(size(1500, 5000), faults)
+}
+
+/// Like [`restart_with`], with a fault phase of `faults_ms`.
+fn restart_within(faults_ms: u64, faults: &str) -> Scenario {
+    let warmup_ms = size(1000, 3000);
     let text = format!(
         "profile = []
          cluster = {{ voters = 3, observers = 0 }}
-         phases = {{ warmup_ms = 3000, faults_ms = 5000 }}
+         phases = {{ warmup_ms = {warmup_ms}, faults_ms = {faults_ms} }}
          timing = {{ tick_ms = 200, recovery_ms_max = 0 }}
          workloads = [{{ kind = 'register', clients = 1 }}]
          plan = [{RESTART}, {faults}]"
@@ -93,7 +100,8 @@ fn storms_give_every_kind_of_event_a_similar_number_of_triggers() {
 #[test]
 fn request_of_a_client_fires_only_the_triggers_for_its_type() {
     // The workload has no `multi`.
-    let scenario = restart_with(
+    let scenario = restart_within(
+        5000,
         r#"{ at_ms = 0, trigger = { event = "request SetData" }, fault = { kind = "break-connections", target = "event server" } },
            { at_ms = 0, trigger = { event = "request Multi" }, fault = { kind = "break-connections", target = "event server" } }"#,
     );
@@ -107,7 +115,8 @@ fn request_of_a_client_fires_only_the_triggers_for_its_type() {
 #[test]
 fn plan_is_postponed_by_its_waits_only_if_the_scenario_asks_for_that() {
     // The follower still backs off when the leader accepts connections again.
-    let mut scenario = restart_with(
+    let mut scenario = restart_within(
+        5000,
         r#"{ at_ms = 400, for_ms = 2000, fault = { kind = "refuse-connects", target = "leader" } },
            { at_ms = 4500, for_ms = 10, fault = { kind = "pause", target = "leader" } }"#,
     );
@@ -121,6 +130,7 @@ fn plan_is_postponed_by_its_waits_only_if_the_scenario_asks_for_that() {
         assert_eq!(run.trace.contains("the plan waits"), faults_wait);
         let line = run.trace.lines().find(|line| line.contains("  pause  "));
         let pause: TraceEvent = line.unwrap().parse().unwrap();
-        assert_eq!((pause.time - waited_ns) / 1_000_000, 7500);
+        let planned_ms = scenario.phases.warmup_ms + 4500;
+        assert_eq!((pause.time - waited_ns) / 1_000_000, planned_ms);
     }
 }

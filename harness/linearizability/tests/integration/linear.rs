@@ -5,7 +5,7 @@
 //! own rules.
 
 use crate::generate::{Settings, Values, generate};
-use crate::rng;
+use crate::{rng, size};
 use gamekeeper_linearizability::models::{
     Mutex, MutexOp, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp, RegisterOutcome, Set,
     SetOp, SetOutcome, Symbol, Text, TextOp, TextOutcome,
@@ -546,12 +546,12 @@ fn operations_whose_intervals_share_an_endpoint_are_concurrent() {
 #[test]
 fn one_order_is_found_among_indeterminate_operations_with_repeated_values() {
     let budget = Budget {
-        configurations: 50_000,
+        configurations: size(10_000, 50_000),
         ..Budget::default()
     };
     for broken in [false, true] {
         let mut history = generate(&Settings {
-            operations: 2000,
+            operations: size(1000, 2000),
             cas_percent: 30,
             ..Settings::default()
         });

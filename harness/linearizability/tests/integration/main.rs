@@ -23,3 +23,13 @@ mod generate;
 use generate::rng;
 
 const README: &str = include_str!("../../README.md");
+
+/// Selects the size of a slow test, like `gamekeeper_testing::size`. That crate is not published, so
+/// the tests in this crate's package cannot use it.
+fn size<T>(small: T, full: T) -> T {
+    if std::env::var_os("FULL_TESTS").is_some() {
+        full
+    } else {
+        small
+    }
+}

@@ -1,6 +1,7 @@
 //! The conformance tests of the runtime trait, on the simulated runtime.
 
 use gamekeeper_runtime::conformance::{disk, network, timers};
+use gamekeeper_testing::size;
 use gamekeeper_world::{self as world, LatencyModel, SimRuntime, World, WorldConfig};
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -12,7 +13,7 @@ use std::task::Poll;
 fn worlds() -> Vec<WorldConfig> {
     let healthy = WorldConfig::new(1);
     let mut tiny = WorldConfig::new(2);
-    tiny.network.window_bytes = 7;
+    tiny.network.window_bytes = size(97, 7);
     tiny.network.short_write_permille = 500;
     let mut uneven = WorldConfig::new(3);
     uneven.network.latency = LatencyModel {

@@ -3,6 +3,7 @@
 
 use gamekeeper_io::{DiskLane, DiskOp, DiskRequest, DiskToken};
 use gamekeeper_runtime::{Accepted, Disk, Listener, Runtime};
+use gamekeeper_testing::size;
 use gamekeeper_world::trace::LogDetail;
 use gamekeeper_world::{
     self as world, HostId, LatencyModel, SimRead, SimRuntime, SimWrite, World, WorldConfig,
@@ -155,16 +156,17 @@ fn run_depends_on_the_seed_and_not_on_the_log() {
 
 #[test]
 fn parallel_runs_equal_sequential_runs() {
-    let serial: Vec<u64> = (0..20).map(|seed| run(seed, LogDetail::Off).0).collect();
+    let seeds = size(4, 20);
+    let serial: Vec<u64> = (0..seeds).map(|seed| run(seed, LogDetail::Off).0).collect();
     let parallel: Vec<u64> = thread::scope(|scope| {
-        let runs: Vec<_> = (0..20)
+        let runs: Vec<_> = (0..seeds)
             .map(|seed| scope.spawn(move || run(seed, LogDetail::Off).0))
             .collect();
         runs.into_iter().map(|run| run.join().unwrap()).collect()
     });
     assert_eq!(serial, parallel);
     let different: BTreeSet<u64> = serial.iter().copied().collect();
-    assert_eq!(different.len(), 20);
+    assert_eq!(different.len(), serial.len());
 }
 
 /// The arrival times of data from the second host at the first, with or without a third host.

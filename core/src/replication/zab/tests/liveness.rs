@@ -448,7 +448,8 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
 /// the leader but depends on a voter whose synchronisation never ends.
 #[test]
 fn a_voter_that_abandons_a_stalled_leader_does_not_elect_the_same_quorum_again() {
-    for (voters, failures) in [(5, 2), (7, 0), (7, 2), (9, 0)] {
+    let cases = [(5, 2), (7, 0), (7, 2), (9, 0)];
+    for (voters, failures) in cases.into_iter().take(size(2, cases.len())) {
         let mut cluster = TestCluster::new(voters, 0);
         cluster.config.tick_ms = 2_000;
         cluster.config.init_limit = 1_000;

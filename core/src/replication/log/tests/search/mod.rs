@@ -74,7 +74,7 @@ fn the_store_keeps_its_promises() {
         return check_path(&path);
     }
     let first = read_number(FIRST).unwrap_or(0);
-    let lives = read_number(LIVES).unwrap_or(size(3_000, 25_000));
+    let lives = read_number(LIVES).unwrap_or(size(1_000, 25_000));
     assert!(
         lives > 0,
         "{LIVES} is 0; use a positive number, or unset it"
