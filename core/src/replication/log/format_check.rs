@@ -51,3 +51,22 @@ pub fn check_format(file: &str, bytes: &[u8]) -> Result<(), StoreError> {
         Some(_) | None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::Zxid;
+    use snapshot_files::tests::file;
+
+    #[test]
+    fn an_unpublished_body_is_rejected_only_if_it_is_intact() {
+        let name = names::snapshot(2, Zxid(9));
+        assert!(check_format(&name, &file(b"size\x01GKSB\0\0\0\x02")).is_err());
+        let mut bytes = file(b"size\x01GKSB\0\0\0\x03").to_vec();
+        assert_eq!(check_format(&name, &bytes), Ok(()));
+        let magic = bytes.windows(4).position(|bytes| bytes == b"GKSB").unwrap();
+        bytes[magic + 7] ^= 1;
+        assert_eq!(snapshot_files::unpublished_version_of(&bytes), Some(2));
+        assert_eq!(check_format(&name, &bytes), Ok(()));
+    }
+}
