@@ -10,12 +10,16 @@ use crate::model::quorum::is_quorum;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Event, ServerId};
-use std::collections::BTreeMap;
+use gamekeeper_core::server::Output;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 struct RepairNeedsQuorum {
     /// The recovering servers that a quorum may still need, each with the start of its process.
     needed: BTreeMap<ServerId, u64>,
+    /// The servers that have established an epoch, but do not serve yet. Such a leader can replace data,
+    /// as a sole voter does while it waits for the other voters in its file.
+    established: BTreeSet<ServerId>,
 }
 
 inventory::submit!(
@@ -24,6 +28,7 @@ inventory::submit!(
         Lifetime::Run,
         &[
             FactKind::Started,
+            FactKind::Output,
             FactKind::StepEnded,
             FactKind::Event,
             FactKind::RanWithoutLog
@@ -37,6 +42,13 @@ impl Check for RepairNeedsQuorum {
         match seen.fact {
             Fact::Started(_) => {
                 self.needed.insert(seen.server(), seen.at_ns);
+                self.established.remove(&seen.server());
+            }
+            Fact::Output(_, Output::Event(Event::Role(_))) => {
+                self.established.remove(&seen.server());
+            }
+            Fact::Output(_, Output::Event(Event::Established { .. })) => {
+                self.established.insert(seen.server());
             }
             Fact::StepEnded(step) if !self.needed.is_empty() => self.release(seen, step, model),
             Fact::Event(Event::Recovered { condition, .. }) => {
@@ -67,9 +79,9 @@ impl Check for RepairNeedsQuorum {
 impl RepairNeedsQuorum {
     /// If this is a leader's step, forgets the servers without which that leader has heard a quorum.
     fn release(&mut self, seen: &Observation<'_>, step: &Step<'_>, model: &ClusterModel) {
-        if let Role::Leading { .. } = step.server.role()
-            && let Some(configuration) = step.server.logged_configuration()
-        {
+        let leads = matches!(step.server.role(), Role::Leading { .. })
+            || self.established.contains(&seen.server());
+        if leads && let Some(configuration) = step.server.logged_configuration() {
             let links = &model.process(seen).links;
             self.needed.retain(|&id, &mut started_ns| {
                 !is_quorum(configuration, |voter| {
@@ -115,5 +127,28 @@ mod tests {
         };
         repair_after_hearing(3).assert_holds(Invariant::RepairNeedsQuorum);
         repair_after_hearing(2).assert_violates(Invariant::RepairNeedsQuorum);
+    }
+
+    #[test]
+    fn leader_must_be_established_but_need_not_serve() {
+        let repair_after = |events: Vec<Event>| {
+            let mut script = Script::checking(Invariant::RepairNeedsQuorum);
+            script.elect(1, 1, &[2, 3]);
+            script.event(1, Event::Role(Role::Looking));
+            script.advance_ms(1);
+            script.restart(2, |_, _| ());
+            let leader = ServerId(1);
+            script.event(1, Event::Role(Role::Electing { leader }));
+            script.events(1, events);
+            script.hear(1, 3);
+            let found = Found {
+                condition: DiskCondition::EpochsLost,
+                ..Found::default()
+            };
+            script.event(2, recovered(found));
+            script
+        };
+        repair_after(vec![established(2, z(1, 0))]).assert_holds(Invariant::RepairNeedsQuorum);
+        repair_after(Vec::new()).assert_violates(Invariant::RepairNeedsQuorum);
     }
 }
