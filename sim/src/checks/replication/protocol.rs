@@ -16,6 +16,8 @@ use gamekeeper_workload::ProtocolError;
 /// transit closes the link.
 pub const PROTOCOL_ERRORS: &[Probe] = &[
     Probe::GapInProposals,
+    // An established leader lacks a committed entry, or a learner wrongly believes so.
+    Probe::HistoryContradicted,
     Probe::UnexpectedFromLeader,
     Probe::UnexpectedFromLearner,
     Probe::UndecodableForwarded,
