@@ -73,6 +73,46 @@ fn a_candidate_steps_down_for_a_voter_whose_promise_shows_a_more_recent_log() {
     }
 }
 
+/// A deposed leader can stand again while its status from the old epoch is still the latest.
+#[test]
+fn a_leader_that_lacks_committed_entries_is_rejected_only_in_its_established_epoch() {
+    let learner = ServerId(1);
+    for (offered, is_rejected) in [(Epoch(1), true), (Epoch(2), false)] {
+        let mut cluster = TestCluster::new(3, 0);
+        cluster.start_all();
+        cluster.run_until(2_000, "all servers serve", TestCluster::is_serving);
+        cluster.commit_everywhere(1_000);
+        cluster.store_commit_index(learner);
+        cluster.break_all_links(learner);
+        cluster.crash(learner, 0, 0);
+        cluster.is_blocked = |end| {
+            matches!(
+                end.inbox.front(),
+                Some(Item::Message(Message::LeaderInfo(_)))
+            )
+        };
+        cluster.start(learner);
+        cluster.wait(100);
+        let mut ends = cluster.server(learner).ends.iter_mut();
+        let (&link, end) = ends
+            .find(|(_, end)| end.kind == LinkKind::Learner)
+            .expect("the learner has dialled the leader");
+        let Some(Item::Message(Message::LeaderInfo(info))) = end.inbox.front_mut() else {
+            panic!("the leader has not offered its epoch");
+        };
+        info.epoch = offered;
+        info.current = Epoch::ZERO;
+        info.epoch_ends.clear();
+        cluster.receive(learner, link);
+        cluster.wait(cluster.config.tick_ms);
+        let probes = &cluster.invariants.probes;
+        assert_eq!(
+            probes.contains_key(&Probe::HistoryContradicted),
+            is_rejected
+        );
+    }
+}
+
 #[test]
 fn a_lost_promise_makes_the_leader_propose_another_epoch() {
     let mut cluster = interrupted_discovery(ServerId(1));
