@@ -75,9 +75,15 @@ fn a_candidate_steps_down_for_a_voter_whose_promise_shows_a_more_recent_log() {
 
 /// A deposed leader can stand again while its status from the old epoch is still the latest.
 #[test]
-fn a_leader_that_lacks_committed_entries_is_rejected_only_in_its_established_epoch() {
+fn a_candidate_that_lacks_committed_entries_is_not_rejected_if_it_may_be_out_of_date() {
     let learner = ServerId(1);
-    for (offered, is_rejected) in [(Epoch(1), true), (Epoch(2), false)] {
+    for (offered, current, is_rejected) in [
+        (Epoch(1), Epoch(1), true),
+        (Epoch(2), Epoch::ZERO, false),
+        // A follower that lags in the learner's own epoch.
+        (Epoch(2), Epoch(1), false),
+        (Epoch(3), Epoch(2), true),
+    ] {
         let mut cluster = TestCluster::new(3, 0);
         cluster.start_all();
         cluster.run_until(2_000, "all servers serve", TestCluster::is_serving);
@@ -101,7 +107,7 @@ fn a_leader_that_lacks_committed_entries_is_rejected_only_in_its_established_epo
             panic!("the leader has not offered its epoch");
         };
         info.epoch = offered;
-        info.current = Epoch::ZERO;
+        info.current = current;
         info.epoch_ends.clear();
         cluster.receive(learner, link);
         cluster.wait(cluster.config.tick_ms);
