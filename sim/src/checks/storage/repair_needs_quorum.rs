@@ -80,7 +80,8 @@ impl RepairNeedsQuorum {
     /// If this is a leader's step, forgets the servers without which that leader has heard a quorum.
     fn release(&mut self, seen: &Observation<'_>, step: &Step<'_>, model: &ClusterModel) {
         let leads = matches!(step.server.role(), Role::Leading { .. })
-            || self.established.contains(&seen.server());
+            || self.established.contains(&seen.server())
+                && !model.is_in_other_ensemble(seen.server());
         if leads && let Some(configuration) = step.server.logged_configuration() {
             let links = &model.process(seen).links;
             self.needed.retain(|&id, &mut started_ns| {
