@@ -46,6 +46,15 @@ impl Candidacy {
         self.penalty = self.penalty.after_failure(members, config, now);
     }
 
+    /// Records that this server has won an election, but that a quorum has overtaken its disk. It
+    /// takes the longest penalty. A backoff alone could end before a peer's penalty, and this server
+    /// would then win every election.
+    pub fn yield_for_disk(&mut self, members: usize, config: &ZabConfig, now: Mono) {
+        self.back_off(config, now);
+        self.penalise(members, config, now);
+        self.penalty.is_long = true;
+    }
+
     /// For how long this server delays its candidacy in an election that starts now.
     pub fn delay_ms(&self, config: &ZabConfig, now: Mono) -> u64 {
         self.penalty.delay_ms(config, now)
@@ -160,8 +169,8 @@ impl Candidacy {
 struct Penalty {
     failed_at: Mono,
     expires_at: Mono,
-    /// True if the previous penalty had not expired when the server failed.
-    is_repeated: bool,
+    /// True if the previous penalty had not expired when the server failed, or if its disk has failed it.
+    is_long: bool,
 }
 
 impl Penalty {
@@ -172,7 +181,7 @@ impl Penalty {
         Penalty {
             failed_at: now,
             expires_at: config.after_ticks(now, ticks),
-            is_repeated: now < self.expires_at,
+            is_long: now < self.expires_at,
         }
     }
 
@@ -183,7 +192,7 @@ impl Penalty {
         }
         // The time that the peers need for an election, at the longest permitted round trip.
         let election_ms = config.leader_timeout_ms() / 2 + config.finalize_wait_ms;
-        if !self.is_repeated {
+        if !self.is_long {
             return election_ms;
         }
         // The peers may have to finish their disk writes first. They may also have penalties

@@ -5,6 +5,7 @@ use super::cluster::{Item, TestCluster};
 use super::disk::last_of;
 use crate::base::{Epoch, Probe, ServerId, Zxid};
 use crate::members::Members;
+use crate::replication::zab::liveness::candidacy::Candidacy;
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{LinkKind, ZabInput};
 use gamekeeper_testing::size;
@@ -488,6 +489,19 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
         });
         assert_ne!(cluster.leader(), old);
     }
+}
+
+#[test]
+fn a_winner_with_a_slow_disk_stands_again_only_after_a_peer_with_a_penalty() {
+    let cluster = TestCluster::new(3, 0);
+    let config = &cluster.config;
+    let mut peer = Candidacy::default();
+    peer.penalise(3, config, cluster.now);
+    peer.penalise(3, config, cluster.now.plus_ms(1));
+    let now = cluster.now.plus_ms(2);
+    let mut winner = Candidacy::default();
+    winner.yield_for_disk(3, config, now);
+    assert!(winner.delay_ms(config, now) > peer.delay_ms(config, now));
 }
 
 /// The middle voter belongs to two quorums: the healthy lower half, and the upper half, which has
