@@ -149,8 +149,9 @@ impl MemoryRejection {
             }
             Limit::ResponseMemory => {
                 findings.reach(MemoryProbe::ReaderEvicted);
-                unsent > pool.allowances.backlog_bytes
-                    || unsent > 0 && (is_short || !pool.has_room(Need::Response(unsent)))
+                let lacks_memory =
+                    is_short || pool.is_nearly_full() || !pool.has_room(Need::Response(unsent));
+                unsent > pool.allowances.backlog_bytes || unsent > 0 && lacks_memory
             }
             _ => return,
         };
@@ -257,6 +258,20 @@ mod tests {
             evict_with(true, 0).assert_violates(Invariant::MemoryRejection);
             evict_with(false, 768 * KIB).assert_violates(Invariant::MemoryRejection);
         }
+    }
+
+    #[test]
+    fn a_reader_with_little_output_is_evicted_only_under_backpressure() {
+        let evict_with = |used_bytes| {
+            let mut script = small_pool(Invariant::MemoryRejection);
+            let conn = add_client(&mut script);
+            let _others = charge_pool(&script, Use::Responses, used_bytes);
+            script.emit(1, &[response(conn, KIB)]);
+            evict(&mut script, conn, Limit::ResponseMemory);
+            script
+        };
+        evict_with(540 * KIB).assert_holds(Invariant::MemoryRejection);
+        evict_with(520 * KIB).assert_violates(Invariant::MemoryRejection);
     }
 
     #[test]

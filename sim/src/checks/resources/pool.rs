@@ -66,6 +66,11 @@ impl<'a> Pool<'a> {
         )
     }
 
+    /// True if the pool may keep a client's unread output from growing, however small it is.
+    pub fn is_nearly_full(&self) -> bool {
+        !self.has_room(Need::Response(self.allowances.pool_bytes / 32))
+    }
+
     /// True if the pool is full, or if some client waits for memory that it need not get.
     pub fn is_short(&self) -> bool {
         self.free_bytes() <= self.charges[Use::Overdraft]
@@ -80,8 +85,7 @@ impl<'a> Pool<'a> {
 
     /// The connections to which a lack of memory applies backpressure: those with unread output.
     pub fn under_backpressure(&self) -> impl Iterator<Item = ConnId> {
-        let stops_readers = self.charges[Use::Overdraft] > 0
-            || !self.has_room(Need::Response(self.allowances.pool_bytes / 32));
+        let stops_readers = self.charges[Use::Overdraft] > 0 || self.is_nearly_full();
         self.process
             .client_sockets
             .all
