@@ -27,8 +27,10 @@ pub struct Election {
     /// The deadline until which this server waits for its peers, instead of bootstrapping or
     /// becoming a candidate.
     listens_until: Option<Mono>,
-    /// The end of the delay that a [`Penalty`] imposes.
-    defers_until: Option<Mono>,
+    /// The delay that a penalty imposes, in ms.
+    delay_ms: u64,
+    /// The start of that delay, or `None` while it waits for a slow disk.
+    delayed_since: Option<Mono>,
     /// True if this server left its leader without suspecting it, usually because the link was
     /// closed. The other voters may need a leader timeout to notice a failure.
     pub(super) is_early: bool,
@@ -41,10 +43,14 @@ impl Election {
         let is_dispensable = local
             .configuration()
             .is_some_and(|last| last.is_quorum(|voter| voter != local.replica()));
-        let delay_ms = local.candidacy.delay_ms(&local.config, now);
-        let defers = delay_ms > 0 && is_dispensable && !is_transfer;
+        let delay_ms = if is_dispensable && !is_transfer {
+            local.candidacy.delay_ms(&local.config, now)
+        } else {
+            0
+        };
         Election {
-            defers_until: defers.then(|| now.plus_ms(delay_ms)),
+            delay_ms,
+            delayed_since: Some(now),
             ..Election::default()
         }
     }
@@ -71,9 +77,16 @@ impl Election {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         local.candidacy.expire(now.mono);
+        // A slow write would use up the delay, and this server could then stand ahead of every peer.
+        if local.is_writing() && local.candidacy.is_disk_suspect(now.mono) {
+            self.delayed_since = None;
+        } else {
+            self.delayed_since.get_or_insert(now.mono);
+        }
+        let defers_until = self.delayed_since.map(|since| since.plus_ms(self.delay_ms));
         self.listens_until = bootstrap::listens_until(local, now.mono)
             .or(dials_until(local, now.mono))
-            .or(self.defers_until.filter(|until| now.mono < *until));
+            .or(defers_until.filter(|until| now.mono < *until));
         bootstrap::remember_members(local);
         bootstrap::try_bootstrap(local, now, out);
         let vote = choose_vote(local, self.listens_until.is_none());

@@ -94,17 +94,25 @@ pub enum StepDown {
     LeaderRemoved,
 }
 
+/// The part of a failed leader that may have caused its failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Blame {
+    Network,
+    Disk,
+}
+
 impl StepDown {
-    /// True for the failures that a leader's own network may have caused. They delay its next candidacy.
-    pub fn is_penalised(self) -> bool {
-        matches!(
-            self,
+    /// The reasons with a blame give a leader a penalty, which delays its next candidacy.
+    pub fn blame(self) -> Option<Blame> {
+        match self {
             StepDown::SyncAbandoned
-                | StepDown::InitLimitExceeded
-                | StepDown::AnotherCanLead
-                | StepDown::LeaderLostQuorum
-                | StepDown::QuorumFollowsAnother
-        )
+            | StepDown::InitLimitExceeded
+            | StepDown::AnotherCanLead
+            | StepDown::LeaderLostQuorum
+            | StepDown::QuorumFollowsAnother => Some(Blame::Network),
+            StepDown::DiskSlowerThanQuorum => Some(Blame::Disk),
+            _ => None,
+        }
     }
 
     /// The probe that counts this reason, and has its text.

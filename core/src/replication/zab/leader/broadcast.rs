@@ -254,10 +254,12 @@ impl Leader {
     pub fn epochs_durable(
         &mut self,
         local: &mut LocalState,
+        now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         match self.phase {
             LeaderPhase::ProposingEpoch if local.epochs.accepted() == self.epoch => {
+                self.watch.record_progress(now.mono);
                 self.promised.insert(local.replica());
                 self.begin_sync(local, out);
             }

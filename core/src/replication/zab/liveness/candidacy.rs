@@ -4,6 +4,7 @@ use crate::base::{Inventory, Mono, Owner, ProcessId, ReplicaId, ServerId, earlie
 use crate::replication::zab::config::ZabConfig;
 use crate::replication::zab::links::Links;
 use crate::replication::zab::messages::status::{PeerState, Status};
+use crate::replication::zab::step_down::Blame;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
@@ -42,17 +43,22 @@ impl Candidacy {
     }
 
     /// Records a failure of this server as the leader of so many members.
-    pub fn penalise(&mut self, members: usize, config: &ZabConfig, now: Mono) {
-        self.penalty = self.penalty.after_failure(members, config, now);
+    pub fn penalise(&mut self, blame: Blame, members: usize, config: &ZabConfig, now: Mono) {
+        self.penalty = self.penalty.after_failure(blame, members, config, now);
     }
 
-    /// Records that this server has won an election, but that a quorum has overtaken its disk. It
-    /// takes the longest penalty. A backoff alone could end before a peer's penalty, and this server
-    /// would then win every election.
-    pub fn yield_for_disk(&mut self, members: usize, config: &ZabConfig, now: Mono) {
-        self.back_off(config, now);
-        self.penalise(members, config, now);
-        self.penalty.is_long = true;
+    /// True if this server has a penalty for its disk.
+    pub fn is_disk_suspect(&self, now: Mono) -> bool {
+        self.penalty.disk_failures_at(now) > 0
+    }
+
+    /// For how long each epoch write of this server may delay a quorum that has elected it, in ms. The
+    /// time doubles whenever it was too short, because there may be no better candidate. A disk that
+    /// needs more than `syncLimit` could not keep the leadership anyway.
+    pub fn patience_ms(&self, config: &ZabConfig, now: Mono) -> u64 {
+        let factor = 2_u64.saturating_pow(self.penalty.disk_failures_at(now));
+        let doubled_ms = config.quorum_timeout_ms().saturating_mul(factor);
+        doubled_ms.min(config.sync_limit_ms())
     }
 
     /// For how long this server delays its candidacy in an election that starts now.
@@ -160,7 +166,7 @@ impl Candidacy {
     }
 }
 
-/// The record of a server's recent failure as a leader. Its own network may be the cause, so it
+/// The record of a server's recent failure as a leader. Its own network or disk may be the cause, so it
 /// delays its candidacy in every election, to let its peers elect one of themselves.
 ///
 /// The delay does not depend on the peers' statuses, because a server with a faulty network cannot
@@ -169,19 +175,30 @@ impl Candidacy {
 struct Penalty {
     failed_at: Mono,
     expires_at: Mono,
-    /// True if the previous penalty had not expired when the server failed, or if its disk has failed it.
+    /// True if the previous penalty had not expired when the server failed, or if its disk is to blame.
     is_long: bool,
+    /// How often a quorum has overtaken its disk since the server last had no penalty.
+    disk_failures: u32,
 }
 
 impl Penalty {
     /// The penalty after one more failure. It lasts long enough for every other member to be
     /// elected and to fail too.
-    fn after_failure(self, members: usize, config: &ZabConfig, now: Mono) -> Penalty {
+    fn after_failure(self, blame: Blame, members: usize, config: &ZabConfig, now: Mono) -> Penalty {
         let ticks = members as u64 * (config.init_limit + config.sync_limit);
         Penalty {
             failed_at: now,
             expires_at: config.after_ticks(now, ticks),
-            is_long: now < self.expires_at,
+            is_long: now < self.expires_at || blame == Blame::Disk,
+            disk_failures: self.disk_failures_at(now) + u32::from(blame == Blame::Disk),
+        }
+    }
+
+    fn disk_failures_at(self, now: Mono) -> u32 {
+        if now < self.expires_at {
+            self.disk_failures
+        } else {
+            0
         }
     }
 

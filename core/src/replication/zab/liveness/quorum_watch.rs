@@ -23,7 +23,7 @@ pub struct Obstacles {
 #[derive(Clone, Debug)]
 pub struct QuorumWatch {
     began_at: Mono,
-    /// The time at which discovery, this server's log or a learner's log last made progress.
+    /// The time at which discovery, this server's disk or a learner's log last made progress.
     progress_at: Mono,
     /// The time at which a quorum of other servers completed the current phase. From then on, the
     /// leader is waiting only for its own disk.
@@ -74,11 +74,10 @@ impl QuorumWatch {
             self.overtaken_at = None;
             return None;
         }
-        // This server's disk gets as long again as the quorum has needed.
+        // This server's disk gets at least as long again as the quorum has needed.
         let since = *self.overtaken_at.get_or_insert(now);
-        let wait_ms = since
-            .ms_since(self.began_at)
-            .max(config.quorum_timeout_ms());
+        let patience_ms = view.candidacy.patience_ms(config, now);
+        let wait_ms = since.ms_since(self.began_at).max(patience_ms);
         (since.plus_ms(wait_ms) <= now).then_some(StepDown::DiskSlowerThanQuorum)
     }
 

@@ -5,10 +5,10 @@ use super::cluster::{Item, TestCluster};
 use super::disk::last_of;
 use crate::base::{Epoch, Probe, ServerId, Zxid};
 use crate::members::Members;
-use crate::replication::zab::liveness::candidacy::Candidacy;
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{LinkKind, ZabInput};
 use gamekeeper_testing::size;
+use std::collections::BTreeMap;
 
 /// Crashes the leader of three voters, and stops the next election while `slow` is storing the
 /// epoch that server 2 has proposed.
@@ -491,17 +491,147 @@ fn a_failed_leader_loses_the_next_election_even_if_all_voters_have_penalties() {
     }
 }
 
+/// Makes a server step down as the leader twice, which gives it a long penalty.
+fn fail_twice(cluster: &mut TestCluster, id: ServerId) {
+    for _ in 0..2 {
+        if let Some(leader) = cluster.leader().filter(|leader| *leader != id) {
+            cluster.step(leader, ZabInput::Transfer(id));
+        }
+        cluster.run_until(100, "it leads", |cluster| {
+            cluster.leader() == Some(id) && cluster.is_serving()
+        });
+        // The election that follows a transfer would ignore the penalty.
+        cluster.wait(2_500);
+        cluster.break_all_links(id);
+        cluster.run_until(5_000, "it is replaced", |cluster| {
+            cluster.leader() != Some(id) && cluster.is_serving()
+        });
+    }
+}
+
+fn restart(cluster: &mut TestCluster, id: ServerId) {
+    cluster.break_all_links(id);
+    cluster.crash(id, 0, 0);
+    cluster.start(id);
+}
+
+/// Returns the next leader, if one is established within `wait_ms`. `slow` gives the time in ms that
+/// a server needs to write an epoch record.
+fn elect_with_slow_disks(
+    cluster: &mut TestCluster,
+    slow: &[(ServerId, u64)],
+    wait_ms: u64,
+) -> Option<ServerId> {
+    let end = cluster.now.plus_ms(wait_ms);
+    let epochs = cluster.invariants.established.len();
+    let mut saved_at = BTreeMap::new();
+    cluster.paused_disks.extend(slow.iter().map(|(id, _)| id));
+    while cluster.now < end {
+        cluster.wait(50);
+        if cluster.invariants.established.len() > epochs {
+            return cluster.leader();
+        }
+        for &(id, save_ms) in slow {
+            cluster.finish_ops(id, usize::MAX);
+            let is_saving = !cluster.servers[&id].disk.saves.is_empty();
+            let now = cluster.now;
+            if is_saving && *saved_at.entry(id).or_insert(now.plus_ms(save_ms)) <= now {
+                saved_at.remove(&id);
+                cluster.finish_save(id);
+            }
+        }
+    }
+    None
+}
+
+/// Three voters in an election that only server 3 can win: it has the most recent log, and the others
+/// cannot reach each other.
+fn sole_candidate() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    let [first, second, candidate] = [1, 2, 3].map(ServerId);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    cluster
+        .partitions
+        .extend([(first, second), (second, first)]);
+    cluster.wait(30_000);
+    cluster
+        .black_holes
+        .extend([(first, candidate), (second, candidate)]);
+    cluster.must_propose(candidate);
+    cluster.wait(10);
+    restart(&mut cluster, candidate);
+    cluster.black_holes.clear();
+    cluster
+}
+
 #[test]
-fn a_winner_with_a_slow_disk_stands_again_only_after_a_peer_with_a_penalty() {
-    let cluster = TestCluster::new(3, 0);
-    let config = &cluster.config;
-    let mut peer = Candidacy::default();
-    peer.penalise(3, config, cluster.now);
-    peer.penalise(3, config, cluster.now.plus_ms(1));
-    let now = cluster.now.plus_ms(2);
-    let mut winner = Candidacy::default();
-    winner.yield_for_disk(3, config, now);
-    assert!(winner.delay_ms(config, now) > peer.delay_ms(config, now));
+fn a_winner_waits_for_its_slow_disk_if_no_other_server_can_lead() {
+    let slow = ServerId(3);
+    for (save_ms, wait_ms) in [(3_000, 15_000), (9_000, 60_000)] {
+        let leader = elect_with_slow_disks(&mut sole_candidate(), &[(slow, save_ms)], wait_ms);
+        assert_eq!(leader, Some(slow), "a write takes {save_ms} ms");
+    }
+}
+
+#[test]
+fn a_winner_never_waits_for_its_disk_for_longer_than_sync_limit() {
+    let mut cluster = sole_candidate();
+    let slow = [(ServerId(3), 12_000)];
+    assert_eq!(elect_with_slow_disks(&mut cluster, &slow, 100_000), None);
+    cluster.partitions.clear();
+    let leader = elect_with_slow_disks(&mut cluster, &slow, 14_000);
+    assert_eq!(leader, Some(ServerId(2)));
+}
+
+#[test]
+fn a_winner_with_a_slow_disk_yields_to_a_peer_with_a_long_penalty() {
+    let mut cluster = TestCluster::new(3, 0);
+    let [first, second, slow] = [1, 2, 3].map(ServerId);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    fail_twice(&mut cluster, first);
+    fail_twice(&mut cluster, second);
+    restart(&mut cluster, slow);
+    // The slow voter has one attempt of 2 s, and the penalty of its peers takes 3 s.
+    let leader = elect_with_slow_disks(&mut cluster, &[(slow, 2_500)], 6_000);
+    assert_eq!(leader, Some(second));
+}
+
+#[test]
+fn two_voters_with_slow_disks_do_not_take_turns_ahead_of_peers_with_long_penalties() {
+    let mut cluster = TestCluster::new(5, 0);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    for id in [1, 2, 3] {
+        fail_twice(&mut cluster, ServerId(id));
+    }
+    restart(&mut cluster, ServerId(5));
+    for (fourth_ms, fifth_ms) in [
+        (2_500, 2_500),
+        (5_500, 3_000),
+        (3_000, 5_500),
+        (7_000, 4_500),
+    ] {
+        let slow = [(ServerId(4), fourth_ms), (ServerId(5), fifth_ms)];
+        let leader = elect_with_slow_disks(&mut cluster.clone(), &slow, 12_000);
+        assert_eq!(leader, Some(ServerId(3)), "{slow:?}");
+    }
+}
+
+#[test]
+fn each_write_of_a_sole_voter_with_a_slow_disk_may_take_almost_init_limit() {
+    let mut cluster = TestCluster::new(1, 0);
+    let sole = ServerId(1);
+    cluster.config.tick_ms = 2_000;
+    cluster.start_all();
+    cluster.wait(20_500);
+    restart(&mut cluster, sole);
+    let leader = elect_with_slow_disks(&mut cluster, &[(sole, 19_000)], 40_000);
+    assert_eq!(leader, Some(sole));
 }
 
 /// The middle voter belongs to two quorums: the healthy lower half, and the upper half, which has
