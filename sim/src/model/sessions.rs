@@ -119,7 +119,9 @@ impl Sessions {
                 let header = frame
                     .header
                     .filter(|header| header.xid != xid::NOTIFICATION)?;
-                let grant = grant(conn).filter(|grant| !grant.is_read_only)?;
+                // The server also completes the requests of a client that has disconnected.
+                let grant = process.connections.get(conn)?.grant;
+                let grant = grant.filter(|grant| !grant.is_read_only)?;
                 let session = self.open.get_mut(&grant.session)?;
                 // A request that was queued may restart the timeout until it is complete.
                 session.active_ns = now_ns;

@@ -238,7 +238,9 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use gamekeeper_core::base::{Event, Mono};
+    use gamekeeper_core::proto::ErrorCode;
     use gamekeeper_core::replication::zab::message::Message;
+    use gamekeeper_core::server::Input;
     use gamekeeper_core::service::forwarding::ForwardedRequest;
 
     /// A session with a timeout of 30 s, whose client is dead. Server 3 is not available.
@@ -291,6 +293,22 @@ mod tests {
         };
         reported_by(2).assert_violates(Invariant::TimelyExpiry);
         reported_by(3).assert_holds(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn the_last_write_of_a_disconnected_client_restarts_the_timeout_when_it_completes() {
+        let mut script = Script::checking(Invariant::TimelyExpiry);
+        script.elect(1, 1, &[2, 3]);
+        script.run_s(600);
+        script.open_session(1, SESSION, 30_000);
+        let conn = script.connect(1, SESSION, 30_000);
+        script.step(1, Input::ClientClosed { conn }, &[]);
+        script.run_s(25);
+        script.emit(1, &[reply(conn, 1, z(1, 2), ErrorCode::Ok)]);
+        script.run_s(30);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(30);
+        script.assert_violates(Invariant::TimelyExpiry);
     }
 
     /// Repeats a fault, with three seconds in between in which the leader hears server 2.
