@@ -142,6 +142,9 @@ impl Boot {
     /// * This server has never seen a peer, and the operator has changed the server id or listed
     ///   other voters in `zoo.cfg`.
     ///
+    /// Only the epoch record proves either case, so neither applies after a repair, which may have
+    /// reset the record and shortened the log.
+    ///
     /// The caller clears the epoch record before it clears the log. After a crash between those two
     /// steps, the first case applies, so this function still returns true.
     pub fn is_unused(&self, config: &ZabConfig) -> bool {
@@ -152,7 +155,13 @@ impl Boot {
         ) else {
             return false;
         };
-        let is_outdated = config.file.lists_other_voters() || !first.is_voter(self.replica);
+        let is_voter = first.is_voter(self.replica);
+        // A repair changes the incarnation, so only a later configuration can list the present one.
+        // Discarding an earlier one would forget the ensemble, and that this server must be readmitted.
+        if self.epochs.has_lost_data && !is_voter {
+            return false;
+        }
+        let is_outdated = config.file.lists_other_voters() || !is_voter;
         self.epochs.accepted == Epoch::ZERO || !self.epochs.has_met_peers && is_outdated
     }
 

@@ -54,6 +54,20 @@ fn a_log_is_discarded_only_if_it_is_outdated_and_no_client_or_peer_has_used_it()
 }
 
 #[test]
+fn a_log_is_kept_if_a_repair_has_reset_its_epoch_record() {
+    let config = config(ME, 3);
+    let mut boot = sole_voter(0);
+    boot.epochs = EpochRecord {
+        has_lost_data: true,
+        ..EpochRecord::default()
+    };
+    // The configuration has the present incarnation, so it was written after the repair.
+    assert!(boot.is_unused(&config));
+    boot.replica.incarnation = Incarnation::new(77);
+    assert!(!boot.is_unused(&config));
+}
+
+#[test]
 fn a_corrupt_directory_starts_only_if_another_voter_has_the_data() {
     let mut boot = sole_voter(1);
     boot.is_unrepaired = true;
