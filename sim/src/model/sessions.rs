@@ -116,6 +116,12 @@ impl Sessions {
                 self.touch(now_ns, grant(conn)?.session)
             }
             Fact::Response { conn, frame, .. } => {
+                // A client cannot ping before the end of its handshake, which restarts the timeout.
+                if let Some(connect) = &frame.connect
+                    && connect.read_only != Some(true)
+                {
+                    self.touch(now_ns, connect.session);
+                }
                 let header = frame
                     .header
                     .filter(|header| header.xid != xid::NOTIFICATION)?;

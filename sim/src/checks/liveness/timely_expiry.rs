@@ -311,6 +311,20 @@ mod tests {
         script.assert_violates(Invariant::TimelyExpiry);
     }
 
+    #[test]
+    fn a_late_connect_response_restarts_the_timeout() {
+        let mut script = Script::checking(Invariant::TimelyExpiry);
+        script.elect(1, 1, &[2, 3]);
+        script.run_s(600);
+        script.open_session(1, SESSION, 30_000);
+        script.run_s(25);
+        script.connect(1, SESSION, 30_000);
+        script.run_s(31);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(30);
+        script.assert_violates(Invariant::TimelyExpiry);
+    }
+
     /// Repeats a fault, with three seconds in between in which the leader hears server 2.
     fn repeat(script: &mut Script, rounds: u64, fault: fn(&mut Script)) {
         for _ in 0..rounds {
