@@ -69,6 +69,9 @@ pub struct Limits {
     pub countable_node_ns: u64,
 }
 
+/// The last counter that a zxid can have.
+const EPOCH_TXNS_MAX: u32 = u32::MAX - 1;
+
 /// The smallest memory budget, and the default on a host with plenty of memory, in bytes.
 pub const BUDGET_BYTES_MIN: usize = 32 << 20;
 pub const BUDGET_BYTES_DEFAULT: usize = 2 << 30;
@@ -109,13 +112,20 @@ impl Limits {
                 congested_bytes: (eighth as u64 / 2).min(32 << 20),
                 unpaced_bytes: 256 << 10,
             },
-            epoch_txns: u32::MAX - 1,
+            epoch_txns: EPOCH_TXNS_MAX,
             close_bytes: 512 << 10,
             expiries_per_step: 1000,
             expiry_checks_per_step: 1000,
             countable_nodes: 2_000_000,
             countable_node_ns: 1000,
         }
+    }
+
+    /// Resets the two limits that no setting or memory budget changes, and that only a simulator
+    /// tightens: [`Limits::epoch_txns`] and [`Limits::transfer_chunks`].
+    pub(crate) fn lift_artificial(&mut self) {
+        self.epoch_txns = EPOCH_TXNS_MAX;
+        self.transfer_chunks = 1;
     }
 
     /// The part of [`Limits::leader_lag_bytes`] within which the leader does not slow writes down.

@@ -136,6 +136,13 @@ impl Replication {
         self.zab.as_ref()
     }
 
+    pub(crate) fn lift_artificial_limits(&mut self) {
+        self.config.limits.lift_artificial();
+        if let Some(zab) = &mut self.zab {
+            zab.lift_artificial_limits();
+        }
+    }
+
     pub fn store(&self) -> &Store {
         &self.store
     }

@@ -39,6 +39,7 @@ pub struct ClusterModel {
     probes: ProbeCounts,
     exemptions: Exemptions,
     lost_connections: Vec<LostConnection>,
+    has_plan_ended: bool,
     are_clients_gone: bool,
 }
 
@@ -56,6 +57,7 @@ impl ClusterModel {
             probes: ProbeCounts::default(),
             exemptions: Exemptions::default(),
             lost_connections: Vec::new(),
+            has_plan_ended: false,
             are_clients_gone: false,
             scenario,
             deployment,
@@ -127,6 +129,7 @@ impl ClusterModel {
                 self.health.end();
                 self.exemptions.grant(exemption);
             }
+            Fact::PlanEnded => self.has_plan_ended = true,
             Fact::ClientsGone(are_gone) => self.are_clients_gone = are_gone,
             _ => {}
         }
@@ -292,6 +295,16 @@ impl ClusterModel {
     /// The connections that clients have lost, except those whose session had moved.
     pub fn lost_connections(&self) -> &[LostConnection] {
         &self.lost_connections
+    }
+
+    /// True once the limits that exist only in the simulator must end, because they could prevent the
+    /// progress that the conductor now awaits. They outlast every recovery, because a server must be able
+    /// to repair its files however short the epochs are.
+    pub fn must_lift_limits(&self) -> bool {
+        let is_recovering = |server: &ServerModel| {
+            server.role().is_some() && server.process.reported.applied.is_none()
+        };
+        self.has_plan_ended && !self.servers.iter().any(is_recovering)
     }
 
     /// See [`Fact::ClientsGone`].

@@ -123,6 +123,8 @@ pub enum Fact<'a> {
     Idle,
     /// The event loop has checked its client connections, and has found this inconsistency.
     DriverChecked(Option<&'a str>),
+    /// A fault has paused the process, or has let it resume.
+    Paused(bool),
     ReachedCrashPoint,
     /// The process has ended by itself, or at its crash point.
     Exited,
@@ -267,6 +269,8 @@ pub enum Fact<'a> {
 
     // About the run: its phases.
     Tick(&'a Tick),
+    /// No further fault or action of the plan begins.
+    PlanEnded,
     /// No tick follows, because the ensemble no longer has to make progress.
     LivenessEnded(Exemption),
     /// Whether all clients but one have disconnected, and their sessions have ended.

@@ -17,6 +17,7 @@ use gamekeeper_core::base::{Event, Mono, ServerId, Zxid};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::server::{Input, Output, ServerConfig};
 use gamekeeper_io::time::NS_PER_S;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Maximum number of inputs that a server may handle in one virtual second. More indicates a
@@ -35,6 +36,7 @@ pub struct Process {
     pub io: DiskIo,
     pub sync: Synchronisation,
     pub stalls: Stalls,
+    pub pauses: Pauses,
     pub rollout: Rollout,
     pub reported: Reported,
     pub last_step: LastStep,
@@ -77,6 +79,32 @@ pub struct LastStep {
     pub serves: bool,
     pub service: ServiceState,
     pub charges: Usage,
+}
+
+/// The times at which a fault has kept a process from running.
+#[derive(Default)]
+pub struct Pauses {
+    ended_ns: Vec<Range<u64>>,
+    began_ns: Option<u64>,
+}
+
+impl Pauses {
+    /// The part of an interval in which a process that is running now was not paused. A deadline for
+    /// something that the process must do counts only that time.
+    pub fn running_ns(&self, interval_ns: Range<u64>) -> u64 {
+        let Range { start, end } = interval_ns;
+        let overlap =
+            |pause: &Range<u64>| pause.end.min(end).saturating_sub(pause.start.max(start));
+        end - start - self.ended_ns.iter().map(overlap).sum::<u64>()
+    }
+
+    fn record(&mut self, now_ns: u64, is_paused: bool) {
+        if is_paused {
+            self.began_ns.get_or_insert(now_ns);
+        } else if let Some(began_ns) = self.began_ns.take() {
+            self.ended_ns.push(began_ns..now_ns);
+        }
+    }
 }
 
 /// How far a process has come in the eyes of a rollout that waits for it.
@@ -142,6 +170,7 @@ impl Process {
                 }
                 self.steps_in_second += steps;
             }
+            Fact::Paused(is_paused) => self.pauses.record(seen.at_ns, is_paused),
             Fact::Importing(is_importing) => self.is_importing = is_importing,
             Fact::Input(Input::Stop)
             | Fact::Output(_, Output::Halt { .. })

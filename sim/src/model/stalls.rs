@@ -5,7 +5,7 @@ use super::links::Links;
 use super::message_text::describe_message;
 use super::messages::LinkMessage;
 use super::observation::Step;
-use gamekeeper_core::base::{Event, ServerId, SessionId};
+use gamekeeper_core::base::{Event, Probe, ServerId, SessionId};
 use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
@@ -51,7 +51,7 @@ pub struct Onset {
     /// `None` for the start of the process.
     input: Option<Input>,
     peer: Option<ServerId>,
-    probes: Vec<String>,
+    probes: Vec<Probe>,
 }
 
 impl Onset {
@@ -62,15 +62,20 @@ impl Onset {
             }
             _ => None,
         };
-        let probes = step.events().filter_map(|event| match event {
-            Event::Probe(probe) => Some(probe.to_string()),
-            _ => None,
-        });
+        let mut probes = Vec::new();
+        for event in step.events() {
+            // A step repeats some probes for each learner.
+            if let Event::Probe(probe) = event
+                && !probes.contains(probe)
+            {
+                probes.push(*probe);
+            }
+        }
         Onset {
             at_ns,
             input: step.input.cloned(),
             peer,
-            probes: probes.collect(),
+            probes,
         }
     }
 }

@@ -204,6 +204,11 @@ impl ServerFaults for FileFaults {
         }
     }
 
+    fn paused(&mut self, server: u16, is_paused: bool) {
+        self.stream
+            .report_of(ServerId(server), Fact::Paused(is_paused));
+    }
+
     fn terminate(&mut self, server: u16) -> bool {
         self.signals[usize::from(server) - 1].terminate();
         true

@@ -126,6 +126,9 @@ impl WorldBuilder {
         let commands = Commands::default();
         let stream = Stream::new(pipeline, self.world.clone(), commands.clone());
         stream.report(Fact::RolledBack);
+        if self.stream.model().must_lift_limits() {
+            stream.report(Fact::PlanEnded);
+        }
         WorldBuilder {
             stream,
             commands,

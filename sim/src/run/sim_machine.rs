@@ -49,6 +49,9 @@ impl Machine for SimMachine {
         }
         let server = &mut *self.server;
         self.stream.feed(|pipeline, by| {
+            if pipeline.model().must_lift_limits() {
+                server.lift_artificial_limits();
+            }
             let mut before = BeforeStep::of(server);
             let step = Step {
                 now,

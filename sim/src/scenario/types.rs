@@ -216,7 +216,7 @@ pub struct Sizes {
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: u64,
     /// If above 1, the leader shortens the chunks of a transfer to this fraction of the snapshot's
-    /// estimated size. Local snapshots are not affected.
+    /// estimated size, until the faults end. Local snapshots are not affected.
     pub transfer_chunks: u64,
     /// Committed transactions kept in memory for DIFF.
     pub history_entries_max: u64,
@@ -240,7 +240,7 @@ pub struct Sizes {
     pub sync_backlog_bytes_max: u64,
     /// Maximum memory of the entries that a leader has proposed but not made durable.
     pub leader_lag_bytes_max: u64,
-    /// Maximum number of transactions in an epoch; 4294967294 in production.
+    /// Maximum number of transactions in an epoch, until the faults end; 4294967294 in production.
     pub epoch_txns_max: u64,
     /// Maximum total size of the requests that queue at a leader.
     pub backlog_bytes_max: u64,

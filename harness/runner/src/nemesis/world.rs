@@ -27,6 +27,9 @@ pub trait ServerFaults {
     /// Called after a server's process was killed.
     fn killed(&mut self, _server: u16) {}
 
+    /// Called when a pause of a server's process begins or ends.
+    fn paused(&mut self, _server: u16, _is_paused: bool) {}
+
     /// See [`FaultInjector::terminate`].
     fn terminate(&mut self, _server: u16) -> bool {
         false
@@ -176,8 +179,14 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
                 let permille = if on { CORRUPT_PERMILLE } else { 0 };
                 world.corrupt(self.host(from), self.host(to), permille);
             }
-            (Condition::Paused(server), true) => world.pause(self.host(server)),
-            (Condition::Paused(server), false) => world.resume(self.host(server)),
+            (Condition::Paused(server), on) => {
+                if on {
+                    world.pause(self.host(server));
+                } else {
+                    world.resume(self.host(server));
+                }
+                self.server_faults.paused(server, on);
+            }
             (Condition::ClientPaused(number), true) => world.pause(self.clients[number as usize]),
             (Condition::ClientPaused(number), false) => world.resume(self.clients[number as usize]),
             (Condition::DiskFull(server), true) => {

@@ -53,8 +53,9 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use crate::setup::exemption::Exemption;
-    use gamekeeper_core::base::event::HaltKind;
-    use gamekeeper_core::base::{Event, ServerId};
+    use gamekeeper_core::base::event::{HaltKind, Role};
+    use gamekeeper_core::base::{Event, Probe, ServerId};
+    use gamekeeper_core::server::Output;
 
     #[test]
     fn run_without_a_timeout_has_converged() {
@@ -115,5 +116,21 @@ mod tests {
                 .count(),
             1
         );
+    }
+
+    #[test]
+    fn probe_that_a_step_repeats_is_cited_once() {
+        let mut script = Script::checking(Invariant::Convergence);
+        script.elect(1, 1, &[2, 3]);
+        let probe = Output::Event(Event::Probe(Probe::CounterExhausted));
+        let looking = Output::Event(Event::Role(Role::Looking));
+        script.emit(1, &[probe.clone(), probe, looking]);
+        script.report(Fact::TimedOut {
+            what: "no write has committed",
+            since_ns: 0,
+            outstanding: &[],
+        });
+        script.report(Fact::HistoryAccepted);
+        script.assert_cites("a timer fired (zxid counter exhausted)\"");
     }
 }

@@ -1,6 +1,7 @@
 //! `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not serve, and a
 //! server does not take part in an election before its epoch record is durable. A sole voter may serve
-//! for the longest session timeout instead.
+//! for the longest session timeout instead. Time in which the process is paused does not count, because
+//! it cannot learn that an operation has completed.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -74,7 +75,8 @@ impl Check for StuckDiskServes {
 fn stuck_ms(seen: &Observation<'_>, model: &ClusterModel) -> Option<u64> {
     let process = model.process(seen);
     let config = process.config();
-    let stuck_ms = (seen.at_ns - process.io.log_waits_since_ns()?) / NS_PER_MS;
+    let since_ns = process.io.log_waits_since_ns()?;
+    let stuck_ms = process.pauses.running_ns(since_ns..seen.at_ns) / NS_PER_MS;
     // A server detects the stall by its next tick.
     let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
     let sole_bound_ms = u64::from(config.service.timeouts.max_ms) + 2 * config.zab.tick_ms;
@@ -110,6 +112,19 @@ mod tests {
             stall(voters, ms_max + 1, Role::Looking).assert_holds(Invariant::StuckDiskServes);
             stall(voters, ms_max + 1, leading).assert_violates(Invariant::StuckDiskServes);
         }
+    }
+
+    #[test]
+    fn pause_of_the_process_suspends_the_deadline() {
+        let mut script = stall(3, 10_000, Role::Leading { epoch: Epoch(1) });
+        script.report_of(1, Fact::Paused(true));
+        script.advance_ms(60_000);
+        script.report_of(1, Fact::Paused(false));
+        script.emit(1, &[]);
+        assert_eq!(script.violation(), None);
+        script.advance_ms(4_001);
+        script.emit(1, &[]);
+        script.assert_violates(Invariant::StuckDiskServes);
     }
 
     #[test]

@@ -124,7 +124,9 @@ impl Internals for FakeServer {
     }
 
     fn stall_reasons(&self) -> [(&'static str, bool); STALL_REASONS] {
-        Default::default()
+        let mut reasons = <[_; STALL_REASONS]>::default();
+        reasons[0] = ("without a leader", self.role == Some(Role::Looking));
+        reasons
     }
 
     fn waiting(&self, _: Mono) -> BTreeMap<SessionId, String> {

@@ -29,7 +29,7 @@ impl Conductor {
             return true;
         }
         let election_ms = election_ms_max(&settings.timing);
-        self.operator.end_plan();
+        self.end_plan();
         self.end_faults();
         let since = "the faults ended";
         if !self.await_operator(since).await || !self.await_members(since).await {

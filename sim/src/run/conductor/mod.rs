@@ -246,10 +246,15 @@ impl Conductor {
         is_done
     }
 
+    fn end_plan(&mut self) {
+        self.operator.end_plan();
+        self.stream.report(Fact::PlanEnded);
+    }
+
     /// Ends the faults, and lets the operator finish the current action. Returns the members that
     /// have to serve from now on; `None` if the run has failed.
     async fn heal(&mut self) -> Option<Vec<ServerId>> {
-        self.operator.end_plan();
+        self.end_plan();
         self.world.note(HostId::CONDUCTOR, format_args!("healed"));
         if self.operator.is_busy() {
             self.nemesis.heal_all(&mut self.injector);
