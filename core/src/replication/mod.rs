@@ -544,7 +544,7 @@ impl Replication {
     }
 
     /// Starts Zab from the recovered state. The service does not start while that state is
-    /// unrepaired, so that read-only mode never serves it.
+    /// unrepaired.
     fn recover(&mut self, now: Now, found: Recovered, lineage: Lineage) {
         let condition = found.condition;
         let is_unrepaired = found.unrepaired;

@@ -26,16 +26,17 @@ fn run_to(c: &mut Cluster, holds: impl Fn(&Cluster) -> bool) {
     panic!("the condition never holds");
 }
 
-/// Stops all servers, and returns the mode of one that then starts alone.
-fn restart_alone(c: &mut Cluster, id: ServerId) -> Option<Mode> {
+/// Stops all servers, and starts one alone. Returns whether it reports that it awaits admission.
+fn awaits_admission_alone(c: &mut Cluster, id: ServerId) -> bool {
     for other in c.others(id) {
         c.crash(other);
     }
     c.crash(id);
     c.boot(id);
-    run_to(c, |c| c.server(id).clients().is_read_only());
+    c.run(30_000);
     assert!(c.server(id).readiness(c.now()).is_err());
-    c.server(id).mode()
+    assert_eq!(c.server(id).mode(), None);
+    c.server(id).awaits_admission()
 }
 
 #[test]
@@ -99,36 +100,36 @@ fn a_voter_that_is_elected_during_its_admission_has_no_mode_until_it_is_complete
 }
 
 #[test]
-fn an_initial_voter_is_read_only_even_if_it_has_recorded_no_commit() {
+fn an_initial_voter_needs_no_admission_even_if_it_has_recorded_no_commit() {
     let mut c = Cluster::new(3);
     let id = ServerId(1);
     run_to(&mut c, |c| c.server(id).role().serves());
-    assert_eq!(restart_alone(&mut c, id), Some(Mode::ReadOnly));
+    assert!(!awaits_admission_alone(&mut c, id));
 }
 
 #[test]
-fn a_readmitted_voter_is_read_only() {
+fn a_readmitted_voter_needs_no_admission() {
     let (mut c, leader) = Cluster::with_leader(3);
     let id = begin_admission(&mut c, leader);
     run_to(&mut c, |c| c.server(id).mode().is_some());
     c.run(2 * LOG_MARK_MS);
-    assert_eq!(restart_alone(&mut c, id), Some(Mode::ReadOnly));
+    assert!(!awaits_admission_alone(&mut c, id));
 }
 
 #[test]
-fn a_voter_whose_admission_may_be_uncommitted_has_no_mode() {
+fn a_voter_whose_admission_may_be_uncommitted_still_awaits_it() {
     let (mut c, leader) = Cluster::with_leader(3);
     let id = begin_admission(&mut c, leader);
     run_to(&mut c, |c| !is_joint(c, id));
     c.pause(leader);
     c.run(2 * LOG_MARK_MS);
-    assert_eq!(restart_alone(&mut c, id), None);
+    assert!(awaits_admission_alone(&mut c, id));
     assert!(!is_joint(&c, id));
 }
 
 #[test]
-fn an_empty_server_is_read_only_only_as_an_observer() {
-    for (id, expected) in [(ServerId(3), None), (ServerId(4), Some(Mode::ReadOnly))] {
+fn an_empty_server_needs_admission_unless_it_is_an_observer() {
+    for (id, expected) in [(ServerId(3), true), (ServerId(4), false)] {
         let mut c = Cluster::configured(4, |config| {
             config.zab.file = ServerFile::new(config.zab.me, Members::numbered(3, 1));
         });
@@ -136,6 +137,17 @@ fn an_empty_server_is_read_only_only_as_an_observer() {
             c.server(ServerId(4)).mode() == Some(Mode::Observer)
         });
         c.disk(id).files.clear();
-        assert_eq!(restart_alone(&mut c, id), expected);
+        assert_eq!(awaits_admission_alone(&mut c, id), expected);
     }
+}
+
+#[test]
+fn a_voter_that_is_isolated_during_its_admission_has_no_mode_in_read_only_mode() {
+    let (mut c, leader) = Cluster::with_leader(3);
+    let id = begin_admission(&mut c, leader);
+    for other in c.others(id) {
+        c.crash(other);
+    }
+    run_to(&mut c, |c| c.server(id).clients().is_read_only());
+    assert_eq!(c.server(id).mode(), None);
 }

@@ -236,6 +236,36 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     c.expect_ok(ONE, conn, 1, &set("/a", "3"));
 }
 
+#[test]
+fn a_restarted_server_is_read_only_only_after_it_has_caught_up() {
+    let mut c = Cluster::configured(3, |config| config.snapshot_txns = 2);
+    c.run(2000);
+    let (conn, _, _) = c.connect(ONE);
+    for (xid, path) in (1..).zip(["/a", "/b", "/c", "/d", "/e"]) {
+        c.expect_ok(ONE, conn, xid, &create_node(path, 0));
+    }
+    for id in 1..=3 {
+        c.crash(ServerId(id));
+    }
+    let reader = ConnectRequest {
+        timeout_ms: 30_000,
+        read_only: Some(true),
+        ..ConnectRequest::default()
+    };
+    c.boot(ONE);
+    c.run(30_000);
+    assert!(c.server(ONE).database().configuration().is_some());
+    assert!(!c.server(ONE).clients().is_read_only());
+    assert!(c.handshake(ONE, &reader).is_none());
+
+    c.boot(ServerId(2));
+    c.run(20_000);
+    c.crash(ServerId(2));
+    c.run(30_000);
+    let (conn, _, _) = c.handshake(ONE, &reader).expect("a read-only session");
+    c.expect_ok(ONE, conn, 1, &get("/e", false));
+}
+
 /// In ZooKeeper, a new leader knows only the timeout with which the session was created.
 #[test]
 fn a_new_leader_uses_the_most_recently_negotiated_timeout() {

@@ -76,6 +76,11 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
         "environment" | "get_trace_mask" | "log_level" | "monitor" | "system_properties"
         | "zabstate" => true,
         "server_stats" | "stats" => server.mode().is_some(),
+        // With read-only mode, this passes without a quorum, so operators use it as a liveness probe.
+        // It must not kill a restarted server that waits for its peers.
+        "ruok" if server.config().service.read_only_wait_ms.is_some() => {
+            server.role() != Role::Recovering
+        }
         _ => server.is_serving(),
     };
     if !is_available {

@@ -105,6 +105,7 @@ invariants! {
     SessionPassword(ClientsEnsemble, "a session is attached only for a client that has its password", "a path through the handshake that skips the password check"),
     ExpiryDuringStall(ClientsEnsemble, "a sole voter expires no session while a disk write has taken more than a tick, and no leader does while its quorum is unresponsive", "a timeout that runs while no client can reattach"),
     BoundedLeaderWait(ClientsEnsemble, "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
+    ReadOnlyIsRecent(FaultModel, "a read-only client sees every transaction that its server has ever applied", "a restarted server that serves its snapshot without its log"),
     ReadOnlyEnds(ClientsEnsemble, "read-only connections are closed once there is a leader", "a connection that outlives read-only mode without a session lease"),
     PingBehindWatches(ClientsEnsemble, "the response to a ping reveals no zxid whose notification is still to be sent", "a ping that is answered with the last applied zxid"),
     RestoredWatchAccess(ClientsEnsemble, "setWatches reports only changes of znodes that the client may read", "a missing ACL check"),

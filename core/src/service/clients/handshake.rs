@@ -142,14 +142,6 @@ impl ClientConnections {
             // Use another key, so that an expired session does not pass as a local one.
             Password::new(!self.authenticator.accounts().secret, session.id)
         };
-        // After a restart this server has only what is in its last snapshot. It does not serve
-        // reads from an imported snapshot, because the zxid of an import comes from the clock and
-        // says nothing about the age of the data.
-        if out.database.configuration().is_none() {
-            let reason = "this server has no leader and no snapshot of an ensemble";
-            self.reject(conn, reason, out.outbox);
-            return;
-        }
         let given = Password::given(request.password.as_deref());
         if request.session != SessionId::NONE && given != password {
             let reason =

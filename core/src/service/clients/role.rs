@@ -22,6 +22,8 @@ enum Serving {
 pub struct Role {
     serving: Serving,
     leads: bool,
+    /// This process has caught up with a leader at some time.
+    has_caught_up: bool,
     /// This server is shutting down: it completes pending requests and rejects new ones.
     stopping: bool,
 }
@@ -31,6 +33,7 @@ impl Role {
         Role {
             serving: Serving::Nothing { decided_at: None },
             leads: false,
+            has_caught_up: false,
             stopping: false,
         }
     }
@@ -52,6 +55,7 @@ impl Role {
             matches!(self.serving, Serving::Nothing { decided_at: Some(zxid) } if zxid <= applied);
         if is_decided {
             self.serving = Serving::Everything;
+            self.has_caught_up = true;
         }
         is_decided
     }
@@ -66,6 +70,10 @@ impl Role {
 
     pub fn has_begun(&self) -> bool {
         self.serving != Serving::Nothing { decided_at: None }
+    }
+
+    pub fn has_caught_up(&self) -> bool {
+        self.has_caught_up
     }
 
     pub fn awaits_leader(&self) -> bool {

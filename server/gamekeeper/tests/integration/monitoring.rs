@@ -61,7 +61,7 @@ fn commands_agree_with_zookeeper_with_and_without_a_quorum() {
 }
 
 #[test]
-fn without_a_quorum_only_an_empty_voter_has_no_mode_and_it_reports_why() {
+fn without_a_quorum_a_restarted_voter_has_no_mode_and_an_empty_one_reports_why() {
     let all = hosts::<3>();
     bootstrap(&all, "readonlymode.enabled=true");
     kill_all(&all);
@@ -69,16 +69,18 @@ fn without_a_quorum_only_an_empty_voter_has_no_mode_and_it_reports_why() {
     empty.wipe();
     for host in [intact, empty] {
         host.start();
-        wait_until("read-only mode", || host.ask("isro") == "ro");
+        wait_until("an open port", || host.ask("ruok") == "imok");
+        assert_eq!(host.ask("isro"), "null");
+        for word in ["srvr", "stat"] {
+            assert!(host.ask(word).starts_with(NOT_SERVING), "{word}");
+            assert_eq!(command(host.admin, word)["error"], NOT_SERVING);
+        }
     }
-    assert!(intact.ask("srvr").contains("Mode: read-only\n"));
-    assert_eq!(intact.metric("awaits_admission"), Some(0));
-    for word in ["srvr", "stat"] {
-        assert!(empty.ask(word).starts_with(NOT_SERVING), "{word}");
-        assert_eq!(command(empty.admin, word)["error"], NOT_SERVING);
+    for (host, value) in [(intact, 0), (empty, 1)] {
+        let (_, metrics) = get(host.admin, "/metrics");
+        let line = format!("awaits_admission {value}");
+        assert!(metrics.contains(&line), "{metrics}");
     }
-    assert!(empty.ask("mntr").contains("zk_server_state\tlooking\n"));
-    assert_eq!(empty.metric("awaits_admission"), Some(1));
     assert_eq!(command(empty.admin, "ruok")["error"], json!(null));
     let (code, text) = intact.run("status", &[]);
     assert!(

@@ -11,6 +11,7 @@ mod final_expiry;
 mod late_response;
 mod ping_behind_watches;
 mod read_only_ends;
+mod read_only_recent;
 mod restored_watch_access;
 mod session_lease;
 mod session_password;

@@ -3,7 +3,7 @@
 //! Such a server has no leader, so the history's rules for sessions do not apply, and this client
 //! is not recorded. It checks its own invariants instead: no response is older than an earlier one,
 //! the root's `pzxid` never decreases, and a write is either decided by a leader or rejected with
-//! `NotReadOnly`.
+//! `NotReadOnly`. The simulator's invariant `ReadOnlyIsRecent` judges the age of the state.
 
 use super::hostile;
 use crate::actor::Actor;
@@ -14,6 +14,9 @@ use gamekeeper_protocol::ids::Zxid;
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{ConnectRequest, ErrorCode, Request, Response};
 use gamekeeper_runtime::Runtime;
+
+/// The probability that a client without a connection is replaced by a new one.
+const NEW_CLIENT_PERCENT: u32 = 50;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
@@ -37,6 +40,14 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
     let mut last_pzxid = Zxid::ZERO;
     while actor.should_continue() && !client.state().is_over() {
         actor.think().await;
+        // A server rejects a client that has seen a newer state, so only a new client can reach one
+        // that has fallen back.
+        if last_zxid > Zxid::ZERO
+            && !matches!(client.state(), State::Connected { .. })
+            && actor.chance(NEW_CLIENT_PERCENT)
+        {
+            break;
+        }
         match client.submit(Request::exists("/", false)).await {
             Ok((zxid, Response::Exists { stat })) => {
                 if zxid < last_zxid || stat.pzxid < last_pzxid || stat.pzxid > zxid {
