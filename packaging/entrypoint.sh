@@ -265,7 +265,7 @@ properties() {
   # shellcheck disable=SC1090 # The operator mounts these files.
   for script in "$conf"/{zookeeper-env.sh,java.env}; do [ ! -e "$script" ] || . "$script" > /dev/null; done
   for name; do
-    for flag in ${!name}; do printf '%s\n' "${flag#-D}"; done
+    for flag in ${!name//\\/\\\\}; do printf '%s\n' "${flag#-D}"; done
   done
 }
 
@@ -280,6 +280,15 @@ parse_server_arguments() {
   case $file in */*) cfg=$file ;; ?*) cfg=$ZOOCFGDIR/$file ;; esac
 }
 
+# Gives root the image's volumes, unless they hold data of another user.
+keep_root() {
+  local dir
+  dir=$(configured dataDir)
+  [[ ! $data -ef $dir ]] || has_own_data "$data" || chown 0 "$data"
+  [[ -e $dir && ! -O $dir || -e $dir/gamekeeper && ! -O $dir/gamekeeper ]] && return
+  [[ ! $log -ef $(configured dataLogDir) ]] || chown 0 "$log"
+}
+
 server() {
   parse_server_arguments "$@"
   case $action in
@@ -288,7 +297,7 @@ server() {
       check_settings
       check_data
       # A custom command stays root, as in the `zookeeper` image. The server runs as the directory's owner.
-      [[ $EUID != 0 || ! $data -ef $(configured dataDir) ]] || has_own_data "$data" || chown 0 "$data"
+      [ "$EUID" != 0 ] || keep_root
       exec gamekeeper "$cfg"
       ;;
     status)

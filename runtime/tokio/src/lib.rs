@@ -8,6 +8,7 @@ mod backoff;
 mod certificate;
 pub mod disk;
 mod listening_socket;
+pub mod properties;
 mod signature;
 mod store;
 mod subject;

@@ -8,6 +8,7 @@
 
 use crate::backoff::BackoffCap;
 use crate::certificate::Certificate;
+use crate::properties::{self, Property};
 use crate::signature::PROVIDER;
 use crate::store::Source;
 use crate::time_sliced::TimeSliced;
@@ -185,16 +186,27 @@ impl Tls {
     /// # Errors
     /// A one-line message that names the file.
     pub fn load_client(path: &Path) -> Result<Option<Arc<Tls>>, String> {
-        let text = fs::read_to_string(path);
-        let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        let shown = path.display();
+        let bytes = fs::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let mut all = properties::read(&bytes).map_err(|error| format!("{shown}: {error}"))?;
+        for property in &mut all {
+            property.value = decode_utf8(property.value.trim_ascii());
+        }
+        let find = |key: &str| all.iter().rfind(|property| property.key == key);
         let value = |key: &str| {
-            let (_, value) = text
-                .lines()
-                .filter_map(|line| line.split_once('='))
-                .rfind(|(name, _)| name.trim() == key)?;
-            Some(value.trim()).filter(|value| !value.is_empty())
+            let value = find(key)?.value.as_str();
+            (!value.is_empty()).then_some(value)
         };
-        if !value("zookeeper.client.secure").is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+        // Java takes any other text for false, and would send passwords in plaintext after a typo.
+        let flag = |key: &str, default: bool| match find(key) {
+            None => Ok(default),
+            Some(Property { line, value, .. }) => {
+                value.to_ascii_lowercase().parse().map_err(|_| {
+                    format!("{shown}: line {line}: {key} must be true or false, not {value:?}")
+                })
+            }
+        };
+        if !flag("zookeeper.client.secure", false)? {
             return Ok(None);
         }
         let store = |name: &str| {
@@ -208,7 +220,7 @@ impl Tls {
         let tls = Tls::load(TlsFiles {
             keys: store("keyStore"),
             trust: store("trustStore"),
-            names: value("zookeeper.ssl.hostnameVerification") != Some("false"),
+            names: flag("zookeeper.ssl.hostnameVerification", true)?,
             ..TlsFiles::default()
         })?;
         Ok(Some(Arc::new(tls)))
@@ -608,4 +620,13 @@ impl AsyncWrite for Connection {
             _ => Poll::Ready(Ok(())),
         }
     }
+}
+
+/// Reinterprets a value of a Latin-1 file as UTF-8, if it is valid as such. Paths and the container's
+/// environment variables are in UTF-8.
+fn decode_utf8(value: &str) -> String {
+    let bytes: Option<Vec<u8>> = value.chars().map(|char| u8::try_from(char).ok()).collect();
+    bytes
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .unwrap_or_else(|| value.into())
 }

@@ -38,7 +38,7 @@ impl File<'_> {
             lines: BTreeMap::new(),
             diagnostics,
         };
-        for properties::Property { line, key, value } in properties::read(bytes)? {
+        for properties::Property { line, key, value } in properties::read(bytes).or_else(invalid)? {
             let key = key.trim();
             if key.starts_with("zookeeper.")
                 && (key.ends_with(".skipACL") || key.contains(".super"))

@@ -1,6 +1,7 @@
 //! Converts this server's data into a snapshot of Apache ZooKeeper.
 
 use super::copy::{StoreDirs, TempDir};
+use super::owner::is_inside;
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
 use anyhow::bail;
@@ -36,7 +37,7 @@ pub async fn export(
     check_quorum: impl AsyncFnOnce(&ZooCfg) -> Result<(), String>,
 ) -> anyhow::Result<String> {
     require_data(cfg)?;
-    if to == cfg.data_dir {
+    if is_inside(cfg, to) {
         become_owner(cfg)?;
     }
     let dir = to.join(APACHE_DIR);

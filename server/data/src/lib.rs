@@ -7,6 +7,7 @@ mod copy;
 mod dump;
 mod export;
 mod history;
+mod owner;
 mod replay;
 mod store;
 pub mod takeover;
@@ -16,6 +17,7 @@ mod zookeeper;
 pub use copy::StoreDirs;
 pub use dump::dump;
 pub use export::{Download, describe_staleness, export, snapshot};
+pub use owner::become_owner;
 pub use store::ServerData;
 pub use until::Until;
 
@@ -31,11 +33,9 @@ use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, ImportedNode, Owner, StoredStat, path};
 use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
-use nix::unistd::{Gid, Uid, setgid, setuid};
 use std::fmt::Display;
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tracing::warn;
@@ -143,29 +143,6 @@ fn require_data(cfg: &ZooCfg) -> anyhow::Result<()> {
     bail!("{} contains no data", dir.display())
 }
 
-/// Switches to the owner of the data directory if the process runs as root. Otherwise the service,
-/// which runs as that owner, could not open the files that this process creates.
-pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
-    let own = own_dir(&cfg.data_dir).metadata();
-    let Ok(dir) = own.or_else(|_| cfg.data_dir.metadata()) else {
-        return Ok(());
-    };
-    let user = Uid::from_raw(dir.uid());
-    let group = Gid::from_raw(dir.gid());
-    if user.is_root() || !Uid::effective().is_root() {
-        return Ok(());
-    }
-    let become_user = || {
-        // On macOS, a directory service manages the supplementary groups.
-        #[cfg(not(target_vendor = "apple"))]
-        nix::unistd::setgroups(&[])?;
-        setgid(group)?;
-        setuid(user)
-    };
-    let failed = |error| format!("cannot switch to its owner: {error}");
-    become_user().map_err(|error| at(&cfg.data_dir, failed(error)))
-}
-
 /// Converts the files of another server into this server's data.
 ///
 /// `from` and `from_logs` each name a directory `version-2` or `gamekeeper`, or its parent. They
@@ -225,6 +202,14 @@ pub async fn import(
     check_sessions(&database)?;
     let nodes = database.tree().node_count();
     let sessions = database.sessions().len();
+    if sessions > 0 && purpose != Purpose::Takeover {
+        warn!(
+            sessions,
+            "imported sessions have passwords that anyone can compute from their ids, as in Apache ZooKeeper. If the \
+             data comes from Gamekeeper, their owners cannot reconnect, but another client can attach to them and \
+             keep their locks. To restore such data, import it with --end-sessions"
+        );
+    }
     match check_space(cfg, &database) {
         // Fail a takeover now, while it can still be undone. By the time the server rejects writes,
         // an undo is no longer possible.

@@ -102,3 +102,33 @@ async fn a_directory_can_be_used_by_one_server_only() {
     drop(first);
     runtime.disk(&dir, None).expect("is free again");
 }
+
+#[test]
+fn client_settings_are_parsed_as_java_properties() {
+    let dir = tempfile::tempdir().unwrap();
+    let trust = dir.path().join("zertifikat-ä.pem");
+    std::fs::write(&trust, include_bytes!("../certificates/ca.pem")).unwrap();
+    let file = dir.path().join("client.properties");
+    let is_secure = |line: &str| {
+        let store = format!("zookeeper.ssl.trustStore.location : {}", trust.display());
+        std::fs::write(&file, format!("{store}\n{line}\n")).unwrap();
+        gamekeeper_tokio::tls::Tls::load_client(&file).map(|tls| tls.is_some())
+    };
+    for rest in ["=true", ": true", " TRUE ", "\t= \\\n  true", "=tru\\u0065"] {
+        let line = format!("zookeeper.client.secure{rest}");
+        assert_eq!(is_secure(&line), Ok(true), "{line}");
+    }
+    for line in [
+        "zookeeper.client.secure false",
+        "!zookeeper.client.secure=true",
+    ] {
+        assert_eq!(is_secure(line), Ok(false), "{line}");
+    }
+    for rest in ["", "=", "=yes", "=true # on", "=\"true\""] {
+        let error = is_secure(&format!("zookeeper.client.secure{rest}")).unwrap_err();
+        assert!(
+            error.contains("line 2: zookeeper.client.secure must be"),
+            "{error}"
+        );
+    }
+}

@@ -15,6 +15,7 @@ pub mod origin;
 
 pub use fence::is_fence;
 
+use crate::owner::roots;
 use crate::{APACHE_DIR, at};
 use anyhow::{anyhow, bail};
 use fence::{FENCE_FILE, Stage};
@@ -25,10 +26,10 @@ use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
 use gamekeeper_core::replication::zab::status::Origin;
 use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably, mirrored};
+use gamekeeper_tokio::properties::{self, Property};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::iter;
 use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
@@ -179,16 +180,17 @@ fn check_membership(cfg: &ZooCfg) -> anyhow::Result<()> {
         return Ok(());
     };
     let next = PathBuf::from(format!("{}.dynamic.next", path.display()));
-    let adds_voter = |line: &str| {
-        let (id, member) = line.strip_prefix("server.")?.split_once('=')?;
+    let adds_voter = |Property { key, value, .. }: &Property| {
+        let id = key.strip_prefix("server.")?;
         let is_voter = cfg
             .servers
             .iter()
             .any(|(at, member)| at.to_string() == id && !member.observes);
-        Some(!is_voter && !Member::parse(member)?.observes)
+        Some(!is_voter && !Member::parse(value.trim())?.observes)
     };
-    let lines = read_text(&next)?.unwrap_or_default();
-    if lines.lines().any(|line| adds_voter(line) == Some(true)) {
+    let text = read_text(&next)?.unwrap_or_default();
+    let lines = properties::read(text.as_bytes()).map_err(|error| at(&next, error))?;
+    if lines.iter().any(|line| adds_voter(line) == Some(true)) {
         bail!(
             "{} holds a reconfiguration that adds voters and may have been committed: run Apache ZooKeeper until \
              the `config` command of zkCli.sh shows the same members as this server's server.N lines. If they \
@@ -567,11 +569,6 @@ fn imported_file(cfg: &ZooCfg) -> PathBuf {
     own_dir(&cfg.data_dir).join(IMPORTED_FILE)
 }
 
-/// `dataDir`, and then a separate `dataLogDir`.
-fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
-    iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
-}
-
 fn describe(path: &Path, what: impl Display) -> String {
     format!("{}: {what}", path.display())
 }
@@ -589,7 +586,10 @@ fn read_text(path: &Path) -> anyhow::Result<Option<String>> {
 fn write_text(path: &Path, text: &str) -> io::Result<()> {
     let dir = path.parent().expect("a file is in a directory");
     let temporary = dir.join(TEMPORARY_FILE);
-    let mut file = File::create(&temporary)?;
+    // Root may write here although ZooKeeper's user owns `version-2`. `File::create` would follow a
+    // link of that user.
+    let _absent = fs::remove_file(&temporary);
+    let mut file = File::create_new(&temporary)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(temporary, path)?;

@@ -7,7 +7,7 @@ use gamekeeper_core::proto::{Acl, CreateMode};
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
 use std::process::Command;
 use std::time::Duration;
 
@@ -229,7 +229,7 @@ fn a_directory_that_cannot_be_listed_is_not_reported_as_empty() {
     fs::create_dir(&data).expect("makes a directory");
     // Make the listing fail with a symbolic link loop, because removing permissions has no effect
     // if the test runs as root.
-    std::os::unix::fs::symlink("gamekeeper", format!("{data}/gamekeeper")).expect("links");
+    symlink("gamekeeper", format!("{data}/gamekeeper")).expect("links");
     let (code, text) = run(&["export", &site.cfg(), "--to", &site.dir()]);
     assert_eq!(code, Some(2));
     assert!(text.contains("cannot list the directory"), "{text}");
@@ -248,9 +248,54 @@ async fn commands_run_as_root_preserve_data_ownership() {
     assert_eq!(misowned(), "");
     let cfg = site.cfg();
     assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
+    let inside = format!("{data}/exports/first");
+    assert_eq!(run(&["export", &cfg, "--to", &inside]).0, Some(0));
     import(&site, &backup);
     assert_eq!(misowned(), "");
     site.start();
+}
+
+#[test]
+#[ignore = "needs root; ci/check.sh runs it"]
+fn commands_run_as_root_follow_no_link_of_another_user() {
+    const USER: u32 = 65_534;
+    // The directories of the user, the link that the user has planted, and the owner of its target.
+    let cases: [(&[&str], &str, u32); 5] = [
+        (&["data"], "data/gamekeeper", 0),
+        (&["data"], "data/gamekeeper", USER - 1),
+        (&["data", "log"], "log/gamekeeper", 0),
+        (&["log"], "log/gamekeeper", 0),
+        (&[], "data", 0),
+    ];
+    let source = Site::new("");
+    let backup = format!("{}/backup", source.dir());
+    assert_eq!(source.start().signal("-TERM"), Some(0));
+    assert_eq!(run(&["export", &source.cfg(), "--to", &backup]).0, Some(0));
+    for (owned, link, target_owner) in cases {
+        let site = Site::new("");
+        let path = |name: &str| format!("{}/{name}", site.dir());
+        let cfg = site.cfg();
+        let text = fs::read_to_string(&cfg).expect("reads");
+        fs::write(&cfg, format!("{text}\ndataLogDir={}\n", path("log"))).expect("writes");
+        for dir in ["data", "log", "target"] {
+            if dir != link {
+                fs::create_dir(path(dir)).expect("makes a directory");
+            }
+        }
+        for dir in owned {
+            chown(path(dir), Some(USER), Some(USER)).expect("this test must run as root");
+        }
+        chown(path("target"), Some(target_owner), None).expect("changes the owner");
+        symlink(path("target"), path(link)).expect("links");
+        lchown(path(link), Some(USER), Some(USER)).expect("changes the owner");
+        let state = || find(&[&path("target"), "-printf", "%p %m\n"]);
+        let before = state();
+        for command in [&["import", &cfg, "--from", &backup][..], &[&cfg]] {
+            let (code, text) = run(command);
+            assert_eq!(code, Some(2), "{link}: {text}");
+            assert_eq!(state(), before, "{link}: {text}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,12 +1,10 @@
-//! The format of Java's properties files, in which `zoo.cfg` is written. In Java:
-//! `Properties.load`.
-
-use super::{Result, invalid};
+//! The format of Java's properties files, in which `zoo.cfg` and the settings of a client are
+//! written. In Java: `Properties.load`.
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 #[derive(Debug)]
-pub(crate) struct Property {
+pub struct Property {
     /// The number of the line on which the property starts.
     pub line: usize,
     pub key: String,
@@ -15,7 +13,10 @@ pub(crate) struct Property {
 
 /// Parses a Latin-1 file into its properties, in file order. A line that ends with a backslash
 /// continues on the next one.
-pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
+///
+/// # Errors
+/// A message that names the line with a malformed escape.
+pub fn read(bytes: &[u8]) -> Result<Vec<Property>, String> {
     let text = decode(bytes);
     let mut lines = (1..).zip(text.split('\n'));
     let mut properties = Vec::new();
@@ -31,7 +32,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
         }
         let (key, value) = split(&line);
         let (Some(key), Some(value)) = (unescape(key), unescape(value)) else {
-            return invalid(format!(
+            return Err(format!(
                 "line {number}: \\u must be followed by four hexadecimal digits; a backslash itself \
                  is written \\\\"
             ));
@@ -46,7 +47,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
 }
 
 /// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
-pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
+pub fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>, String> {
     let starts: Vec<usize> = read(bytes)?
         .into_iter()
         .filter_map(|property| unwanted(property.key.trim()).then_some(property.line))
@@ -64,7 +65,7 @@ pub(crate) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<V
 }
 
 /// Escapes a value for a properties file.
-pub(crate) fn escape(value: &str) -> String {
+pub fn escape(value: &str) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
         Ok(_) | Err(_) => format!("\\u{unit:04x}"),
@@ -157,7 +158,7 @@ mod tests {
     fn malformed_unicode_escape_is_reported_with_its_line() {
         for value in [r"C:\users", r"\u12", r"\u00gg"] {
             let error = read(format!("a=1\ndataDir={value}").as_bytes()).expect_err(value);
-            assert!(error.0.starts_with("line 2: \\u must"), "{error}");
+            assert!(error.starts_with("line 2: \\u must"), "{error}");
         }
     }
 }
