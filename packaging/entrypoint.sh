@@ -64,16 +64,28 @@ each_setting() {
 }
 unless_default() { [ "$2" = "$3" ] || setting "$1" "$2"; }
 
+# DIRECTORY FILE: writes standard input to a file below the directory. Root does so as the directory's owner,
+# who may have planted a link. An incomplete file must not count as the operator's at the next start.
+write_file() {
+  local switch=()
+  if [[ $EUID == 0 && ! -O $1 ]]; then
+    switch=(setpriv --reuid "$(stat -Lc %u "$1")" --regid 65534 --clear-groups)
+  fi
+  # shellcheck disable=SC2016 # The inner shell expands $1.
+  "${switch[@]}" sh -ec 'mkdir -p "${1%/*}"; cat > "$1.new"; sync "$1.new"; mv "$1.new" "$1"' sh "$2"
+}
+
 # Writes zoo.cfg and myid, unless they exist.
 prepare() {
   mkdir -p "$data"
   if is_generated; then
-    [ "$cfg" = "$conf/zoo.cfg" ] || warn "$conf has no zoo.cfg and is not writable, so the variables go to $cfg"
-    mkdir -p "${cfg%/*}" ${log:+"$log"}
-    # An incomplete file must not count as the operator's at the next start.
-    each_setting setting > "$cfg.new"
-    sync "$cfg.new"
-    mv "$cfg.new" "$cfg"
+    local within=$conf
+    if [ "$cfg" != "$conf/zoo.cfg" ]; then
+      warn "$conf has no zoo.cfg and is not writable, so the variables go to $cfg"
+      within=$data
+    fi
+    mkdir -p "$within" ${log:+"$log"}
+    write_file "$within" "$cfg" <<< "$(each_setting setting)"
   fi
   [[ -f $cfg && -r $cfg ]] || fail "$cfg is not a file that user $EUID can read: check its mount and its owner"
   if [ ! -e "$data/myid" ]; then
@@ -81,8 +93,7 @@ prepare() {
     lines=$(configured dynamicConfigFile)
     listed=$(sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p" "${lines:-$cfg}")
     [[ $listed =~ ^[0-9]+$ ]] || listed=1 # No line has this host, or several do.
-    echo "${ZOO_MY_ID:-$listed}" > "$data/myid"
-    sync "$data/myid"
+    write_file "$data" "$data/myid" <<< "${ZOO_MY_ID:-$listed}"
   fi
 }
 

@@ -1,7 +1,7 @@
 //! Converts this server's data into a snapshot of Apache ZooKeeper.
 
 use super::copy::{StoreDirs, TempDir};
-use super::owner::is_inside;
+use super::owner::{find_foreign_link, is_inside};
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
 use anyhow::bail;
@@ -39,6 +39,12 @@ pub async fn export(
     require_data(cfg)?;
     if is_inside(cfg, to) {
         become_owner(cfg)?;
+    }
+    if let Some(link) = find_foreign_link(to) {
+        bail!(
+            "{} is a symbolic link of another user, who could redirect the export: choose a path without it with --to",
+            link.display()
+        );
     }
     let dir = to.join(APACHE_DIR);
     create_dir_durably(to).map_err(|error| at(to, error))?;

@@ -4,10 +4,10 @@
 //! That user could replace any name in it with a link to a directory of root, even between a check and
 //! its use. The process therefore becomes the user, and the kernel rejects what the user may not do.
 
-use crate::at;
+use crate::{APACHE_DIR, at};
 use anyhow::bail;
 use gamekeeper_config::{ZooCfg, own_dir};
-use nix::unistd::{Gid, Uid, User, setgid, setuid};
+use nix::unistd::{Gid, Group, Uid, User, setgid, setuid};
 use std::fs::Metadata;
 use std::iter;
 use std::os::unix::fs::MetadataExt;
@@ -34,8 +34,8 @@ impl Owned {
 }
 
 /// If the process runs as root, switches to the ordinary user who owns `dataDir`, `dataLogDir`, their
-/// directories `gamekeeper`, or a link on the way to them. The service, which runs as that user, can
-/// then also open the files that this process creates.
+/// directories `gamekeeper`, or a link on the way to them. For a missing directory, its nearest ancestor
+/// counts. The service, which runs as that user, can then also open the files that this process creates.
 ///
 /// # Errors
 /// If those have different ordinary owners, or the switch fails.
@@ -46,9 +46,10 @@ pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
     let mut owned = Vec::new();
     for root in roots(cfg) {
         for dir in [&own_dir(root), root] {
-            owned.extend(dir.metadata().map(|found| Owned::new(dir, &found)));
+            owned.extend(find_nearest(dir));
             owned.extend(find_links(dir));
         }
+        owned.extend(find_links(&root.join(APACHE_DIR)));
     }
     owned.retain(|found| !found.user.is_root());
     let Some(first) = owned.first() else {
@@ -78,9 +79,33 @@ pub fn is_inside(cfg: &ZooCfg, path: &Path) -> bool {
         .any(|ancestor| roots.iter().any(|root| ancestor.starts_with(root)))
 }
 
+/// True if an ordinary user owns `path`, or a link on the way to it.
+pub fn is_controlled_by_user(path: &Path) -> bool {
+    let own = path.metadata().map(|found| Owned::new(path, &found));
+    own.iter()
+        .chain(&find_links(path))
+        .any(|found| !found.user.is_root())
+}
+
+/// Returns a link on the way to `path` that neither root nor this process's user has created.
+pub fn find_foreign_link(path: &Path) -> Option<PathBuf> {
+    find_links(path)
+        .into_iter()
+        .find(|link| !link.user.is_root() && link.user != Uid::effective())
+        .map(|link| link.path)
+}
+
 /// `dataDir`, and then a separate `dataLogDir`.
 pub fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
     iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
+}
+
+/// The directory itself or, if it is missing, the ancestor in which it would be created.
+fn find_nearest(dir: &Path) -> Option<Owned> {
+    path::absolute(dir)
+        .ok()?
+        .ancestors()
+        .find_map(|dir| Some(Owned::new(dir, &dir.metadata().ok()?)))
 }
 
 /// The symbolic links that the kernel follows to resolve `path`, even if they lead nowhere.
@@ -104,14 +129,21 @@ fn find_links(path: &Path) -> Vec<Owned> {
     links
 }
 
-fn switch_to(owner: &Owned) -> nix::Result<()> {
-    let mut group = owner.group;
-    // `chown USER` leaves a directory with root's group, whose rights the user must not gain.
-    if group.as_raw() == 0
-        && let Ok(Some(user)) = User::from_uid(owner.user)
-    {
-        group = user.gid;
+/// The directory's group, unless the user would gain its rights. `chown USER` leaves it unchanged.
+fn choose_group(owner: &Owned) -> Gid {
+    const NO_GROUP: Gid = Gid::from_raw(65_534);
+    let Ok(Some(user)) = User::from_uid(owner.user) else {
+        let is_root = owner.group.as_raw() == 0;
+        return if is_root { NO_GROUP } else { owner.group };
+    };
+    match Group::from_gid(owner.group) {
+        Ok(Some(group)) if group.mem.contains(&user.name) => owner.group,
+        Ok(_) | Err(_) => user.gid,
     }
+}
+
+fn switch_to(owner: &Owned) -> nix::Result<()> {
+    let group = choose_group(owner);
     // On macOS, a directory service manages the supplementary groups.
     #[cfg(not(target_vendor = "apple"))]
     nix::unistd::setgroups(&[])?;
