@@ -84,7 +84,7 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
         Ok(())
     })?;
     let first = events.first().map(|event| event.line);
-    let calls = paired(events, false)?;
+    let calls = paired(events)?;
     match first {
         Some(line) if calls.is_empty() => {
             let reason = "no process invokes an operation, so there is nothing to check";
@@ -98,13 +98,13 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
 ///
 /// In the etcd logs of Knossos and Porcupine, a `:fail` event that repeats the arguments of its
 /// `:cas` means that the operation read the register and found a different value. In other formats,
-/// that needs `:refused true`.
+/// that needs `:refused true`. A failure with an error after its value says nothing about the register.
 pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
         events.extend(of_log_line(line, number)?);
     }
-    let calls = paired(events, true)?;
+    let calls = paired(events)?;
     if calls.is_empty() {
         let reason = "no line contains an event such as `INFO  jepsen.util - 0 :invoke :read nil`";
         return Err(FormatError::new(1, "first event", reason));
@@ -170,16 +170,14 @@ struct Event {
     key: Option<Form>,
     value: Form,
     is_refused: bool,
+    /// The event is a line of a text log without an error; see [`of_log`].
+    may_be_mismatch: bool,
 }
 
-/// Pairs events into calls. With `records_cas_failures`, a failed `:cas` is treated as [`of_log`]
-/// describes.
-fn paired(mut events: Vec<Event>, records_cas_failures: bool) -> Result<Vec<Call>, FormatError> {
+/// Pairs events into calls.
+fn paired(mut events: Vec<Event>) -> Result<Vec<Call>, FormatError> {
     number_clients(&mut events);
-    let mut calls = Calls {
-        records_cas_failures,
-        ..Calls::default()
-    };
+    let mut calls = Calls::default();
     for (event, time) in in_order(events)? {
         calls.push(event, time)?;
     }
@@ -266,7 +264,6 @@ fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
 struct Calls {
     calls: Vec<Call>,
     open: FxHashMap<u32, usize>,
-    records_cas_failures: bool,
 }
 
 impl Calls {
@@ -318,7 +315,7 @@ impl Calls {
             Kind::Info | Kind::Invoke => return Ok(()),
             Kind::Ok => Completion::Ok(event.value),
             Kind::Fail
-                if self.records_cas_failures && call.f == "cas" && call.argument == event.value =>
+                if event.may_be_mismatch && call.f == "cas" && call.argument == event.value =>
             {
                 Completion::Declined
             }
@@ -372,6 +369,7 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
     };
     Ok(Event {
         is_refused,
+        may_be_mismatch: false,
         line,
         process,
         name,
@@ -383,14 +381,22 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
     })
 }
 
+/// Returns the text after the name of the logger that prints operations, which is `jepsen.print` in
+/// current releases of Jepsen.
+pub(super) fn after_logger(text: &[u8]) -> Option<&[u8]> {
+    const LOGGERS: [&[u8]; 2] = [b"jepsen.util", b"jepsen.print"];
+    (0..text.len()).find_map(|at| {
+        LOGGERS
+            .iter()
+            .find_map(|logger| text[at..].strip_prefix(*logger))
+    })
+}
+
 /// Parses a line of a text log. Returns `None` if the line is not an event.
 fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError> {
-    const MARK: &[u8] = b"jepsen.util";
-    let Some(at) = line.windows(MARK.len()).position(|window| window == MARK) else {
-        return Ok(None);
-    };
-    let rest = match &line[at + MARK.len()..] {
-        [b' ', b'-', b' ', rest @ ..] | [b':', b' ', rest @ ..] => rest,
+    let rest = match after_logger(line) {
+        // The layouts of Knossos' logs, of `jepsen.log`, and of the console.
+        Some([b' ', b'-', b' ', rest @ ..] | [b':', b' ', rest @ ..] | [b' ', rest @ ..]) => rest,
         _ => return Ok(None),
     };
     let mut words = rest.split(u8::is_ascii_whitespace);
@@ -404,13 +410,22 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
     // The line holds the values of an event map without the keys.
     let mut names = ["process", "type", "f", "value"].into_iter();
     let mut entries = Vec::new();
-    edn::read(rest, number, |_, form| {
-        let name = names.next().map(|name| Form::Text(name.to_owned()));
-        entries.extend(name.map(|name| (name, form)));
+    let mut has_error = false;
+    let read = edn::read(rest, number, |_, form| {
+        match names.next() {
+            Some(name) => entries.push((Form::Text(name.to_owned()), form)),
+            None => has_error = true,
+        }
         Ok(())
-    })?;
-    match names.next() {
-        Some(name) => Err(FormatError::new(number, name, "is missing")),
-        None => of_map(Form::Map(entries), number).map(Some),
+    });
+    if let Some(name) = names.next() {
+        read?;
+        return Err(FormatError::new(number, name, "is missing"));
     }
+    // Jepsen prints the error as plain text, which need not be valid EDN.
+    let has_error = has_error || read.is_err();
+    Ok(Some(Event {
+        may_be_mismatch: !has_error,
+        ..of_map(Form::Map(entries), number)?
+    }))
 }

@@ -93,12 +93,7 @@ impl Format {
             b'[' | b'(' | b';' | b'^' => Some(Format::Edn),
             b'{' if after(1) == Some(&b':') => Some(Format::Edn),
             b'{' => is_json_event(first_line).then_some(Format::Json),
-            _ => {
-                let mark = b"jepsen.util";
-                text.windows(mark.len())
-                    .any(|window| window == mark)
-                    .then_some(Format::Log)
-            }
+            _ => events::after_logger(text).map(|_| Format::Log),
         }
     }
 }

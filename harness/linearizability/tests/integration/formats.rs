@@ -249,3 +249,34 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn failed_cas_with_an_error_says_nothing_about_the_register() {
+    for logger in [
+        "jepsen.util - ",
+        "jepsen.util: ",
+        "jepsen.print: ",
+        "jepsen.print ",
+    ] {
+        let is_valid = |error: &str| {
+            let failure = format!("1\t:fail\t:cas\t[1 2]{error}");
+            let events = [
+                "0\t:invoke\t:write\t1",
+                "0\t:ok\t:write\t1",
+                "1\t:invoke\t:cas\t[1 2]",
+                &failure,
+            ];
+            let log = events.map(|event| format!("INFO {logger}{event}\n"));
+            verdict(&log.concat()) == "valid"
+        };
+        assert!(!is_valid(""), "{logger}");
+        assert!(!is_valid(" \r"), "{logger}");
+        for error in [
+            "\t:connection-refused",
+            " [:no-leader 3]",
+            "\tcan't reach \"n1: (down",
+        ] {
+            assert!(is_valid(error), "{logger}{error}");
+        }
+    }
+}
