@@ -13,8 +13,10 @@ use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
 use gamekeeper_world::steps::{ENDLESS_STEP, ENDLESS_TASK, unwatched};
 use gamekeeper_world::{self as world, Panic, World};
+use nix::time::ClockId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
 /// executed another run. The servers log to the caller's `tracing` subscriber. `prepare` is called
@@ -140,7 +142,7 @@ fn finished_run(builder: &WorldBuilder, conductor: &Conductor) -> Run {
     let mut run = recorded_run(builder, &conductor.fault_counts(), &history);
     let outcome = &mut run.outcome;
     let protocol_error = builder.recorder.protocol_error();
-    let before_ns = cpu_ns();
+    let before_ns = cpu_ns_in_runtime();
     builder.stream.feed(|pipeline, _| {
         outcome.messages = pipeline.tally().messages.counts();
         outcome.verdict = verdict_of(pipeline, &history, protocol_error.as_ref(), outcome);
@@ -153,7 +155,7 @@ fn finished_run(builder: &WorldBuilder, conductor: &Conductor) -> Run {
         let why = format!("the client on host c{number} made no request");
         outcome.verdict = Verdict::Vacuous { why };
     }
-    outcome.checker_ns = cpu_ns().saturating_sub(before_ns);
+    outcome.checker_ns = cpu_ns_in_runtime().saturating_sub(before_ns);
     run
 }
 
@@ -207,10 +209,19 @@ fn ops_of(history: &History) -> Ops {
     ops
 }
 
-/// CPU time of this thread; 0 if the system does not report it.
+/// CPU time of this thread. Call it only outside madsim's runtime, which panics on this clock.
 fn cpu_ns() -> u64 {
-    std::fs::read_to_string("/proc/thread-self/schedstat")
-        .ok()
-        .and_then(|text| text.split(' ').next()?.parse().ok())
-        .unwrap_or(0)
+    let time = ClockId::CLOCK_THREAD_CPUTIME_ID.now();
+    Duration::from(time.expect("every thread has a CPU clock")).as_nanos() as u64
+}
+
+/// Like [`cpu_ns`], with a call that madsim does not intercept. Only Linux has it, so the checker's share
+/// of the CPU time is 0 elsewhere.
+fn cpu_ns_in_runtime() -> u64 {
+    #[cfg(target_os = "linux")]
+    if let Ok(usage) = nix::sys::resource::getrusage(nix::sys::resource::UsageWho::RUSAGE_THREAD) {
+        use nix::sys::time::TimeValLike;
+        return (usage.user_time() + usage.system_time()).num_nanoseconds() as u64;
+    }
+    0
 }
