@@ -26,7 +26,6 @@ import report
 from ensemble import BenchError, start_ensemble
 
 ROOT = Path(__file__).resolve().parent.parent
-TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 ENSEMBLE_SIZES = [3, 1]
 # In this workload all clients use the last server, whose fsyncs are delayed.
 SLOW_DISK, SLOW_DISK_MS = "Writes, slow disk", 20
@@ -246,16 +245,21 @@ def measure_workloads(args, systems, size):
         return rows
 
 
+def find_cargo_output(*arguments):
+    command = [ROOT / "ci/steps/cargo-output.sh", *arguments]
+    return Path(subprocess.check_output(command, cwd=ROOT, text=True).removesuffix("\n"))
+
+
 def build_server():
     """Builds the server as the release workflow does."""
     command = [ROOT / "packaging/release.sh", "train", "build"]
     subprocess.run(command, env={**os.environ, "PROFILE": "dist"}, stdout=sys.stderr, check=True)
-    return TARGET / f"{platform.machine()}-unknown-linux-gnu/dist/gamekeeper"
+    return find_cargo_output("target") / f"{platform.machine()}-unknown-linux-gnu/dist/gamekeeper"
 
 
 def build_zkbench():
     subprocess.run(["cargo", "build", "--release", "--locked", "-p", "gamekeeper-bench"], cwd=ROOT, check=True)
-    return TARGET / "release/zkbench"
+    return find_cargo_output("profile", "release") / "zkbench"
 
 
 def describe_build(binary):

@@ -173,9 +173,10 @@ update_copy() {
 
 # DIRECTORY: builds the simulator of the copy, and saves it there. It keeps its name, which its commands print.
 build() {
+    local built
     mkdir -p "$root/$1"
-    cargo build --quiet --profile quick --locked -p gamekeeper-sim --bin sim &&
-        cp "$root/target/quick/sim" "$root/$1/sim"
+    built=$("$here/ci/steps/cargo-output.sh" executable build --quiet --profile quick --locked -p gamekeeper-sim --bin sim) &&
+        cp "$built" "$root/$1/sim"
 }
 
 say() { printf '%-40s %-9s %-7s %s\n' "$@"; }

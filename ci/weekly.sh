@@ -28,7 +28,7 @@ declare -A parts_of descriptions
 first=${FIRST:-$(($(date -u +%s) / 86400 % 100000 * 100000))}
 scale=${SCALE:-100}
 reports=${REPORTS:-runs/week-$(date -u +%F)}
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 noted_code=
 
 reject() {
@@ -93,8 +93,9 @@ scaled() { echo $(($1 * scale / 100 > $2 ? $1 * scale / 100 : $2)); }
 
 install_packages() { ci/steps/install-packages.sh "$@"; }
 
-# Builds all binaries in $target/release.
-build_release() { PROFILE=release ci/steps/build.sh >/dev/null; }
+# Builds all binaries, and sets $release to their directory.
+# shellcheck disable=SC2034 # The parts read the variable.
+build_release() { release=$(PROFILE=release ci/steps/build.sh); }
 
 # NAME [WRAPPER…]: runs the tests in ci/e2e/test_NAME.py against a release build.
 e2e() {

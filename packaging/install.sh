@@ -6,12 +6,15 @@
 #   cargo build --locked --profile dist -p gamekeeper -p gamekeeper-cli
 #   packaging/install.sh [DIR]     # DIR: the directory of the binaries (default: target/dist)
 #
+# The default follows the Cargo configuration of the user who runs this script. Name DIR if another
+# user has built with `build.target-dir` or `build.target`.
+#
 # DESTDIR=ROOT installs below another root and creates no user.
 set -eu
 here=$(dirname "$(realpath "$0")")
-built=$here/../target/dist
-[ ! -e "$here/gamekeeper" ] || built=$here # A release archive has the binaries beside this script.
-built=${1:-$built}
+built=${1:-}
+[ ! -e "$here/gamekeeper" ] || built=${built:-$here} # A release archive has the binaries beside this script.
+built=${built:-$("$here/../ci/steps/cargo-output.sh" profile dist)}
 root=${DESTDIR:-}
 
 for binary in gamekeeper zkcli; do

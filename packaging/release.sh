@@ -39,12 +39,13 @@ out=${OUT:+$(realpath -m "$OUT")} prebuilt=${BINARIES:+$(realpath "$BINARIES")}
 profdata=${LLVM_PROFDATA:+$(realpath -ms "$LLVM_PROFDATA")}
 cd "$(dirname "$0")/.."
 
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 triple=$(uname -m)-unknown-linux-gnu
 profile=${PROFILE:-dist}
+# The server is built with --target, which overrides `build.target`.
+case $profile in dev | test) profile_directory=debug ;; *) profile_directory=$profile ;; esac
 out=${out:-$target/artifacts}
-binaries=${prebuilt:-$target/$triple/${profile/#dev/debug}}
-sim_exec_binaries=${prebuilt:-$target/${profile/#dev/debug}}
+binaries=${prebuilt:-$target/$triple/$profile_directory}
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 repository=${GITHUB_REPOSITORY:+ghcr.io/${GITHUB_REPOSITORY,,}}
 repository=${REPOSITORY:-${repository:-gamekeeper}}
@@ -84,19 +85,20 @@ compile() {
 
 step_train() {
   # A separate directory keeps the instrumented binary out of the artifacts.
-  local directory=$target/instrumented
+  local directory=$target/instrumented zkbench
   profdata=${profdata:-$(rustc --print target-libdir)/../bin/llvm-profdata}
   [ -x "$profdata" ] || fail "$profdata not found: run \`rustup component add llvm-tools\`, or set LLVM_PROFDATA"
   cargo build --locked --release -p gamekeeper-bench
   # Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
   compile "'-Cprofile-generate'" --target-dir "$directory" --bin gamekeeper
-  LLVM_PROFILE_FILE=$work/%p.profraw bench/train.py "$directory/$triple/${profile/#dev/debug}/gamekeeper" "$target/release/zkbench"
+  zkbench=$(ci/steps/cargo-output.sh profile release)/zkbench
+  LLVM_PROFILE_FILE=$work/%p.profraw bench/train.py "$directory/$triple/$profile_directory/gamekeeper" "$zkbench"
   "$profdata" merge -o "$work/merged.profdata" "$work"/*.profraw
   profile_flag=-Cprofile-use=$work/merged.profdata
 }
 
 step_build() {
-  local server=$target/$triple/${profile/#dev/debug}/gamekeeper guidance=profile-guided changes
+  local server=$target/$triple/$profile_directory/gamekeeper guidance=profile-guided changes
   local flags="'-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o'"
   [ -z "$profile_flag" ] || flags+=", '$profile_flag'"
   [ -n "$profile_flag" ] || guidance="not $guidance"
@@ -221,8 +223,9 @@ step_sim-exec-build() {
 
 # BINARY_DIRECTORY DOCUMENT_DIRECTORY
 install_sim_exec() {
-  local binary file
-  for binary in "$sim_exec_binaries"/{sim-exec,histcheck}; do
+  local directory binary file
+  directory=${prebuilt:-$(ci/steps/cargo-output.sh profile "$profile")}
+  for binary in "$directory"/{sim-exec,histcheck}; do
     [ -x "$binary" ] || fail "$binary not found: run the step \`sim-exec-build\`, or set BINARIES"
     [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
     install -D -t "$1" "$binary"

@@ -19,8 +19,15 @@ import urllib.request
 
 from .java import JAVA, QUICK_JVM, classpath
 
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", pathlib.Path(__file__).parents[2] / "target"))
-GAMEKEEPER = pathlib.Path(os.environ.get("GAMEKEEPER", TARGET / "release/gamekeeper")).resolve()
+
+def find_cargo_output(*arguments):
+    command = [pathlib.Path(__file__).parents[2] / "ci/steps/cargo-output.sh", *arguments]
+    return pathlib.Path(subprocess.check_output(command, text=True).removesuffix("\n"))
+
+
+GAMEKEEPER = pathlib.Path(
+    os.environ.get("GAMEKEEPER") or find_cargo_output("profile", "release") / "gamekeeper"
+).resolve()
 SERVER_ID_MAX = 5
 # Each worker of ci/server/clients.sh has 100 ports, and leaves the first half to kazoo's test harness.
 FIRST_PORT = int(os.environ.get("ZOOKEEPER_PORT_OFFSET", 20000)) + 50

@@ -15,11 +15,11 @@ import time
 import pytest
 import yaml
 
-from .ensemble import GAMEKEEPER, TARGET
+from .ensemble import GAMEKEEPER, find_cargo_output
 
 pytestmark = pytest.mark.weekly
 
-IMAGE = TARGET.resolve() / "image"
+IMAGE = find_cargo_output("target") / "image"
 BOTH = ["/data", "/datalog"]
 HOST_DATA = "/var/lib/gamekeeper"
 JAAS = 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_kafka="k"; };'
@@ -220,7 +220,7 @@ def test_defaults_and_published_health_checks(host):
         "wget -q --spider http://localhost:8080/commands/stat",
     ]:
         assert server.exec(check)
-    assert '"error": null' in Container(host, name="client", command=["curl", "zk1:8080/commands/srvr"]).output()
+    assert '"error" : null' in Container(host, name="client", command=["curl", "zk1:8080/commands/srvr"]).output()
 
 
 def test_a_server_with_only_tls_has_no_plaintext_port(host):

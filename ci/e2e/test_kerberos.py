@@ -20,7 +20,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import CREATOR_ALL_ACL, make_acl
 
-from .ensemble import CLIENT, SPARE, TARGET, wait_until
+from .ensemble import CLIENT, SPARE, find_cargo_output, wait_until
 from .java import JAVA, QUICK_JVM, classpath
 
 pytestmark = pytest.mark.weekly
@@ -186,7 +186,7 @@ def identities(realms, classes, users):
     for user in users:
         realms.kinit(user)
         found["kazoo"].append(kazoo_identity())
-        found["c"].append(run(TARGET / "clients/identity-c", ADDRESS).strip())
+        found["c"].append(run(find_cargo_output("target") / "clients/identity-c", ADDRESS).strip())
     return found
 
 

@@ -13,7 +13,7 @@ if [ ! -e "$root/ci/fuzz/fuzz_targets/$name.rs" ]; then
     exit 2
 fi
 
-output=${CARGO_TARGET_DIR:-$root/target}/builds/fuzz
+output=$("$root/ci/steps/cargo-output.sh" target)/builds/fuzz
 coverage=(-Cpasses=sancov-module "-Cllvm-args=-sanitizer-coverage-"{level=4,inline-8bit-counters,pc-table,trace-compares})
 # With an explicit --target, Cargo does not instrument build scripts and macros, which lack libFuzzer's callbacks.
 host=$(rustc --print host-tuple)

@@ -2,7 +2,7 @@
 
 Each run takes one CPU second, and is a copy of the one in $TEMPLATE. $OUTCOMES maps a seed with its flags, or the name
 of a scenario file, to the fields that differ, or to "crash" or "interrupt". $SHRINK is "crash" or
-"interrupt" for a shrink that ends before or after it has saved a scenario.
+"interrupt" for a shrink that ends before or after it has saved a scenario. $COMMIT replaces the plan's commit.
 """
 
 import json
@@ -30,6 +30,8 @@ shard, shards = map(int, options.get("--shard", "0/1").split("/"))
 flags = "".join(f" {flag} {options[flag]}" for flag in ("--scenario", "--intensity") if flag in options)
 name = os.path.basename(scenario)
 header |= {"seeds": [first, end], "shard": [shard, shards], "scenarios": {name: "0"} if name else {}}
+commit = os.environ.get("COMMIT") or json.loads(Path("runs/nightly/build/plan.json").read_text())["commit"]
+header["revision"] = f"{commit}-modified-0123abcd"
 if end is None:
     header["has_reached_limit"] = True
     end = first + shards * int(options["--budget"].removesuffix("s"))

@@ -11,7 +11,7 @@ import zlib
 from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
-from jobs import OUT, SIM, Job, Plan, Violation, find_results, format_date, write_atomically
+from jobs import OUT, SIM, Job, Plan, Violation, find_results, format_date, read_commit, write_atomically
 
 DIRECTORY = Path("runs/nightly-history")
 # This file distinguishes a history without failures from a lost one.
@@ -170,16 +170,19 @@ def read_sightings(job):
     status = job.read_status()
     # Without a status, the code that has run is not certain.
     plan = Plan(**status.plan) if status else replace(job.plan, has_changes=True)
-    violations = [Violation(**violation) for violation in status.violations] if status else []
+    sightings = [Sighting.of(Violation(**violation), plan) for violation in status.violations] if status else []
     for path in find_results([job.results, job.controls]):
         try:
             summary = json.loads(subprocess.run([SIM, "merge", path, "--json"], capture_output=True).stdout)
-            violations += [Violation.of(failure) for failure in summary["failures"] if failure["verdict"] == "invalid"]
+            violations = [Violation.of(failure) for failure in summary["failures"] if failure["verdict"] == "invalid"]
         except (OSError, ValueError, KeyError):
             text = f"the results in {path} were unreadable"
             command = f"ci/nightly.sh --first {plan.first} --budget {plan.budget_minutes} --shards {plan.shards} build {job.name} report"
-            violations.append(Violation(text, position=None, heading=text, seed=plan.first, command=command))
-    return [Sighting.of(violation, plan) for violation in violations]
+            violations = [Violation(text, position=None, heading=text, seed=plan.first, command=command)]
+        # The report rejects results of another commit, but their violations are real at that commit.
+        origin = replace(plan, commit=read_commit(path) or plan.commit)
+        sightings += [Sighting.of(violation, origin) for violation in violations]
+    return sightings
 
 
 def find_entry(sighting, entries):

@@ -15,7 +15,6 @@ from pathlib import Path
 OUT = Path("runs/nightly")
 PLAN = OUT / "build/plan.json"
 SIM = OUT / "build/sim"
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 # The exit codes of `sim` for verdicts, as opposed to errors and crashes.
 VERDICT_CODES = (0, 1, 3)
 # The distance between the first seeds of two sweeps.
@@ -67,6 +66,16 @@ def write_atomically(path, text):
 
 def find_results(directories):
     return [path for directory in directories for path in sorted(directory.rglob("results*.jsonl"))]
+
+
+def read_commit(results):
+    """Returns the commit of the simulator that has written a results file, or None if the header is unreadable."""
+    try:
+        with results.open() as file:
+            # `-modified` and a hash of the binary can follow the commit.
+            return json.loads(file.readline())["revision"].split("-")[0]
+    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        return None
 
 
 def read_children_cpu_seconds():
@@ -224,6 +233,9 @@ class Job:
             raise JobError(f"`{line}` ended with exit code {done.returncode}")
         return done
 
+    def find_cargo_output(self, *arguments):
+        return Path(self.run("ci/steps/cargo-output.sh", *arguments).stdout.removesuffix("\n"))
+
     def summarise(self, *arguments):
         """Runs `sim sweep` or `sim merge`, and returns the summary whatever the verdicts are."""
         return json.loads(self.run(SIM, *arguments, "--json", codes=VERDICT_CODES).stdout)
@@ -252,8 +264,8 @@ def count_verdicts(summary):
 
 def build(job):
     write_atomically(PLAN, json.dumps(asdict(job.plan)))
-    job.run("cargo", "build", "--locked", "--profile", "checked", "--bin", "sim")
-    shutil.copy(TARGET / "checked/sim", SIM)
+    built = job.find_cargo_output("executable", "build", "--locked", "--profile", "checked", "--bin", "sim")
+    shutil.copy(built, SIM)
 
 
 def sweep_shard(shard, job):
@@ -300,7 +312,7 @@ def describe_gap(summary):
 
 
 def check_regressions(job):
-    directory = Path(os.environ.get("MUTANT_DIR", TARGET / "builds/mutants"))
+    directory = os.environ.get("MUTANT_DIR") or job.find_cargo_output("target") / "builds/mutants"
     shard = int(job.plan.started) // SECONDS_PER_DAY % MUTANT_SHARDS
     command = ["ci/mutants.sh", "--regressions", "--shard", f"{shard}/{MUTANT_SHARDS}"]
     # With exit code 3, a scenario is fragile, but still catches its mutant.

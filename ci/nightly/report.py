@@ -18,6 +18,7 @@ from jobs import (
     find_results,
     format_date,
     list_jobs,
+    read_commit,
     write_atomically,
 )
 
@@ -117,8 +118,21 @@ class Findings:
             shrink(job, entry, max(1, min(SHRINK_SECONDS, SHRINK_SECONDS_TOTAL // len(unshrunk))))
         self.history.begin_if_missing(self.plan)
         shutil.copytree(DIRECTORY, HISTORY_COPY, dirs_exist_ok=True)
+        self.reject_other_commits(job)
         self.summarise(job)
         self.check_undecided(job)
+
+    def reject_other_commits(self, job):
+        """Fails the run for each job with results of another commit, and leaves that job out of the totals."""
+        for started in list(self.started):
+            # An unreadable file is a failure in the history already.
+            commits = {read_commit(path) for path in find_results([started.results])} - {self.plan.commit, None}
+            if commits:
+                self.started.remove(started)
+                job.status.problems.append(
+                    f"The results of `{started.name}` are rejected, because they are of commit "
+                    f"{', '.join(sorted(commits))} instead of {self.plan.commit}. Start again with the job `build`."
+                )
 
     def summarise(self, job):
         files = find_results(started.results for started in self.started)

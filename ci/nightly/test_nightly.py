@@ -23,7 +23,12 @@ VACUOUS = {"verdict": "vacuous", "why": "no commit"}
 ONE_FAILURE = "neither as known nor as fixed: 1."
 OTHER_SEEDS = "--budget 1 --first 5000"
 FAKES = {
-    "bin/cargo": '[ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "$STORE_OUTPUT"; exit ${STORE:-0}',
+    "bin/cargo": """
+        case $1 in
+        metadata) printf '{"target_directory":"%s"}\\n' "$PWD/target" ;;
+        build) printf '{"executable":null}\\n{"executable":"%s"}\\n' "$PWD/${BUILT:-target/checked/sim}" ;;
+        esac
+        [ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "$STORE_OUTPUT"; exit ${STORE:-0}""",
     "bin/valgrind": "exit ${VALGRIND:-0}",
     "bench/counts.py": 'echo "counted ${1:-alone}"; [ $# = 0 ] || exit ${COMPARISON:-0}; exit ${COUNTS:-0}',
     "ci/mutants.sh": '[ -z "$BROKEN" ] || target/checked/sim sweep --seeds 900..901 --out "$5" >/dev/null; exit ${MUTANTS:-0}',
@@ -50,7 +55,7 @@ class NightlyTest(unittest.TestCase):
         self.root = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.root)
         shutil.copytree(ROOT / "ci/nightly", self.root / "ci/nightly")
-        for name in ("ci/nightly.sh", "ci/steps/commit-before.sh"):
+        for name in ("ci/nightly.sh", "ci/steps/cargo-output.sh", "ci/steps/commit-before.sh"):
             self.write(name, (ROOT / name).read_text())
         for name, script in FAKES.items():
             self.write(name, f"#!/bin/sh\n{script}\n")
@@ -244,6 +249,21 @@ class NightlyTest(unittest.TestCase):
         everything = ["build", "sweep-0", "scenarios", "regressions", "store", "benchmark", "report"]
         self.expect(everything, "report")
         self.assertIn("exit code 101", self.expect(everything, BUILD="101"))
+
+    def test_build_uses_the_binary_that_cargo_names(self):
+        self.write("elsewhere/triple/checked/sim", "new")
+        self.assertEqual(self.start("build", BUILT="elsewhere/triple/checked/sim").returncode, 0)
+        self.assertEqual((self.root / "runs/nightly/build/sim").read_text(), "new")
+
+    def test_results_of_another_commit_are_rejected_but_their_failures_are_kept(self):
+        old = self.commit("old")
+        new = self.commit("new")
+        rejected = f"are rejected, because they are of commit {old} instead of {new}"
+        self.expect([f"`sweep-0` {rejected}", f"`scenarios` {rejected}", "`report`"], COMMIT=old)
+        self.start("scenarios")
+        page = self.expect([ONE_FAILURE, f"`sweep-0` {rejected}"], "sweep-0 report", outcomes={7: INVALID}, COMMIT=old)
+        self.assertIn("Of 4 runs", page)
+        self.assertIn(f"sim --seed 7   # at commit {old}", page)
 
     def test_more_instructions_than_yesterday_fail(self):
         yesterday = self.commit("old", GIT_COMMITTER_DATE="2020-01-01T00:00:00Z")

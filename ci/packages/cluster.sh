@@ -13,7 +13,8 @@
 # cgroups are children of the caller's. No plugin enforces NetworkPolicy.
 set -euo pipefail
 repository=$(realpath "$(dirname "$0")/../..")
-STATE=$(realpath -m "${STATE:-${CARGO_TARGET_DIR:-$repository/target}/cluster}")
+STATE=${STATE:-$("$repository/ci/steps/cargo-output.sh" target)/cluster}
+STATE=$(realpath -m "$STATE")
 node=$STATE/node ip=10.79.0.1
 export PATH=$PATH:$STATE/tools/bin KUBECONFIG=$node/kubeconfig KUBECACHEDIR=$node/cache
 export HELM_CACHE_HOME=$node/helm HELM_CONFIG_HOME=$node/helm HELM_DATA_HOME=$node/helm

@@ -15,7 +15,7 @@ if [ "${1:-}" = --sim-exec ]; then
     shift
 fi
 binaries=${1:-$(ci/steps/build.sh)}
-out=$(realpath -m "${CARGO_TARGET_DIR:-target}/image")
+out=$(ci/steps/cargo-output.sh target)/image
 
 build_base() {
     mount -t tmpfs none /run

@@ -9,7 +9,7 @@
 # else with cluster.sh. Needs micromamba.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-state=$(realpath -m "${CARGO_TARGET_DIR:-target}/kind")
+state=$(ci/steps/cargo-output.sh target)/kind
 
 install_clients() {
     mkdir -p "$state"

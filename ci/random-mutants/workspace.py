@@ -107,8 +107,8 @@ class Workspace:
         return [it for it in messages if it.get("executable") and it["profile"]["test"]]
 
     def build_simulator(self):
-        self.cargo("build", *PROFILE, "--bin=sim")
-        return self.target / "quick/sim"
+        messages = self.cargo("build", *PROFILE, "--bin=sim")
+        return next(Path(message["executable"]) for message in messages if message.get("executable"))
 
 
 def find_culprits(broken, list_broken):

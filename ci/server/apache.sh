@@ -30,12 +30,13 @@ workload=${WORKLOAD:-mix,register,lock,sessions,watches,multi}
 jar=${ZOOKEEPER_JAR:-/usr/share/java/zookeeper.jar}
 log=/usr/share/java/slf4j-simple.jar
 keep=${KEEP:-$(mktemp -d /tmp/apache.XXXXXX)}
-bin=${BIN:-target/release}
+bin=${BIN:-}
 
 [ -n "${SERVER:-}" ] || [ -e "$jar" ] || { echo "apache.sh: $jar not found; run apt-get install zookeeper"; exit 2; }
 [ -n "${SERVER:-}" ] || command -v java > /dev/null || { echo "apache.sh: java not found; run apt-get install zookeeper"; exit 2; }
-if [ "$bin" = target/release ]; then
+if [ -z "$bin" ]; then
   cargo build --release -q --bins || exit 2
+  bin=$(ci/steps/cargo-output.sh profile release) || exit 2
 fi
 mkdir -p "$keep"
 pids=()

@@ -10,7 +10,7 @@
 # directory of a finished build. Exit code: 0 if all tests passed.
 set -eu
 cd "$(dirname "$0")/../.."
-target=$(realpath "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 
 # Excluded: Kerberos (covered by ci/e2e/test_kerberos.py), and a test that expects kazoo to send a
 # request before it has read that authentication failed.

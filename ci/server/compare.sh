@@ -10,9 +10,9 @@
 set -eu
 cd "$(dirname "$0")/../.."
 first=${1:-1} seeds=${2:-20} requests=${3:-2000}
-target=$(realpath "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 ci/steps/install-packages.sh default-jre-headless python3-venv
-PROFILE=release ci/steps/build.sh > /dev/null
+binaries=$(PROFILE=release ci/steps/build.sh)
 cargo build --release --locked -q -p gamekeeper-client --example compare
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2> /dev/null || :; rm -rf "$work"' EXIT
@@ -35,10 +35,10 @@ for ((seed = first; seed < first + seeds; seed++)); do
   java -Xmx256m -Dzookeeper.extendedTypesEnabled=true -cp "$jars/*" \
     org.apache.zookeeper.server.quorum.QuorumPeerMain "$work/20490.cfg" > "$work/log" 2>&1 &
   apache=$!
-  "$target/release/gamekeeper" "$work/20491.cfg" 2> /dev/null &
+  "$binaries/gamekeeper" "$work/20491.cfg" 2> /dev/null &
   gamekeeper=$!
   printf 'seed %s: ' "$seed"
-  "$target/release/examples/compare" 127.0.0.1:20490 127.0.0.1:20491 "$seed" "$requests"
+  "$binaries/examples/compare" 127.0.0.1:20490 127.0.0.1:20491 "$seed" "$requests"
   kill "$apache" "$gamekeeper"
   wait 2> /dev/null || :
 done

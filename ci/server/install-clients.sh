@@ -5,7 +5,7 @@
 # missing.
 set -eu
 cd "$(dirname "$0")/../.."
-target=$(realpath "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 
 missing=()
 [ -x /usr/lib/zookeeper/bin/cli_mt ] || missing+=(zookeeper-bin)
@@ -29,4 +29,6 @@ pip=("$target/clients/bin/pip" install -q --disable-pip-version-check)
 "${pip[@]}" --no-deps pyjks==20.0.0 # its dependency twofish needs a C compiler and is not used
 [ -e "$node" ] || npm install -s --no-audit --no-fund --prefix "$target/clients" node-zookeeper-client@1.1.3
 GOPATH=/usr/share/gocode GO111MODULE=off go build -o "$target/clients/session-go" ci/e2e/session.go
-cargo build -q --locked --manifest-path ci/e2e/rust/Cargo.toml --target-dir "$target/clients/rust"
+session=$(ci/steps/cargo-output.sh executable build -q --locked --manifest-path ci/e2e/rust/Cargo.toml --target-dir "$target/clients/rust")
+# ci/e2e/test_other_clients.py expects this path, even if `build.target` is set.
+[ "$session" -ef "$target/clients/rust/debug/session" ] || install -D "$session" "$target/clients/rust/debug/session"

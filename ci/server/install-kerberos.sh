@@ -6,7 +6,7 @@
 # Needs Debian, python3 and packages from PyPI; root only if a Debian package is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-clients=$(realpath -m "${CARGO_TARGET_DIR:-target}/clients")
+clients=$(ci/steps/cargo-output.sh target)/clients
 program=$PWD/ci/e2e/kerberos/identity.c
 
 ci/steps/install-packages.sh krb5-kdc krb5-admin-server krb5-user libkrb5-dev libsasl2-dev libsasl2-modules-gssapi-mit \

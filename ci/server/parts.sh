@@ -36,7 +36,7 @@ run_hostile() {
 part crashes "Kill one of three servers every few seconds, and check the clients' histories"
 run_crashes() {
     build_release
-    BIN=$target/release SERVER=$target/release/gamekeeper KEEP=$reports/crashes-kept \
+    BIN=$release SERVER=$release/gamekeeper KEEP=$reports/crashes-kept \
         step crashes ci/server/apache.sh "$(scaled 600 30)" "$first"
 }
 
@@ -92,7 +92,7 @@ run_imports() {
     install_apache libsnappy-java
     build_release
     SEED=$first step imports e2e import
-    step import-speed ci/server/import-speed.py "$target/release/gamekeeper"
+    step import-speed ci/server/import-speed.py "$release/gamekeeper"
     publish import-speed 'import of a million znodes'
 }
 
@@ -109,7 +109,7 @@ part availability "Compare what clients observe under faults with Apache ZooKeep
 run_availability() {
     install_packages python3
     build_release
-    step availability ci/twin/compare.py --binaries "$target/release" --out "$reports/availability-kept"
+    step availability ci/twin/compare.py --binaries "$release" --out "$reports/availability-kept"
     publish availability
 }
 

@@ -25,7 +25,9 @@ if [ "${1:-}" = --commit ]; then
     exit
 fi
 
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+checkout=$PWD
+target=$(ci/steps/cargo-output.sh target)
+binaries=$(ci/steps/cargo-output.sh profile release)
 source=$target/builds/previous/$commit
 if [ ! -e "$source/.extracted" ]; then
     mkdir -p "$source"
@@ -34,7 +36,7 @@ if [ ! -e "$source/.extracted" ]; then
         sed -i 's/\(const LATEST: FeatureLevel = FeatureLevel::\).*/\1FIRST;/' "$source/core/src/base/feature_level.rs"
     touch "$source/.extracted"
 fi
-(cd "$source" && GAMEKEEPER_REVISION=$commit SOURCE_DATE_EPOCH=$(git -C "$OLDPWD" log -1 --format=%ct "$commit") \
-    cargo build --quiet --locked --release --target-dir target -p gamekeeper --bin gamekeeper)
-install -D "$source/target/release/gamekeeper" "$target/release/gamekeeper-previous"
-"$target/release/gamekeeper-previous" --version
+server=$(cd "$source" && GAMEKEEPER_REVISION=$commit SOURCE_DATE_EPOCH=$(git -C "$checkout" log -1 --format=%ct "$commit") \
+    "$checkout/ci/steps/cargo-output.sh" executable build --quiet --locked --release --target-dir target -p gamekeeper --bin gamekeeper)
+install -D "$server" "$binaries/gamekeeper-previous"
+"$binaries/gamekeeper-previous" --version

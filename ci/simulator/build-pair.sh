@@ -5,8 +5,8 @@
 #   ci/simulator/build-pair.sh DIR build --release --bin sim     the arguments after DIR are Cargo's
 set -euo pipefail
 out=$(realpath "$1")
-command=(cargo "${@:2}" --quiet --locked --message-format json-render-diagnostics)
 cd "$(dirname "$0")/../.."
+command=("$PWD/ci/steps/cargo-output.sh" executable "${@:2}" --quiet --locked)
 
 revision=${PREVIOUS:-HEAD^}
 if [ "$revision" != none ] && ! commit=$(git rev-parse --quiet --verify --short=12 "$revision^{commit}"); then
@@ -17,7 +17,7 @@ fi
 # NAME: builds the executable in the current directory, and saves it under this name.
 build() {
     local executable
-    executable=$("${command[@]}" | sed -n 's/.*"executable":"\([^"]*\)".*/\1/p')
+    executable=$("${command[@]}")
     cp "$executable" "$out/$1"
 }
 
@@ -34,7 +34,8 @@ while IFS= read -r -d '' file; do
     if cmp -s "$file" "$copy/$file"; then touch -r "$file" "$copy/$file"; fi
 done < <(git ls-files -z)
 mkdir "$copy/target"
-cp -aH "${CARGO_TARGET_DIR:-target}/release" "$copy/target"
+target=$(ci/steps/cargo-output.sh target)
+cp -aH "$target/release" "$copy/target"
 cd "$copy"
 CARGO_TARGET_DIR=target build previous
 echo "$commit"

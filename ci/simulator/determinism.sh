@@ -43,12 +43,13 @@ rolls=$(mktemp -d)
 trap 'rm -rf "$rolls"' EXIT
 
 build() { # PROFILE: builds and copies the binary, so that a concurrent build cannot replace it
+    local sim
     if [ "$1" = release ] || [ "${PROFILE:-}" = test ]; then
-        PROFILE=${1/debug/test} ci/steps/build.sh >/dev/null
+        sim=$(PROFILE=${1/debug/test} ci/steps/build.sh)/sim
     else
-        cargo build --quiet --locked --bin sim
+        sim=$(ci/steps/cargo-output.sh executable build --quiet --locked --bin sim)
     fi
-    cp "${CARGO_TARGET_DIR:-target}/$1/sim" "$rolls/$1"
+    cp "$sim" "$rolls/$1"
 }
 
 fingerprints() { # Extracts the seed, fingerprint and verdict from each JSON outcome

@@ -10,4 +10,5 @@ if [ "$profile" = test ]; then
     tests=(--tests)
 fi
 cargo build --quiet --locked --workspace --bins "${tests[@]}" --profile "$profile"
-realpath "${CARGO_TARGET_DIR:-target}/${profile/#test/debug}"
+binaries=$(ci/steps/cargo-output.sh profile "$profile")
+realpath "$binaries"

@@ -17,6 +17,7 @@ END
 # Which crate Cargo begins with is left to chance, so it tries all. The release script continues too.
 cat >"$work/cargo" <<END
 #!/bin/sh
+[ "\$1" = build ] || exec "$(command -v cargo)" "\$@"
 "$(command -v cargo)" "\$@" --keep-going --config 'target.$(rustc --print host-tuple).rustflags=["--cfg=user"]' || true
 END
 chmod +x "$work/wrapper" "$work/cargo"

@@ -4,13 +4,14 @@
 # unless all of these tools are already on PATH. Also installs Ruff from PyPI into target/ruff/bin.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
+target=$(ci/steps/cargo-output.sh target)
+prefix=$(realpath -m "$target/tools")
 packages=(mdbook=0.5.2 lychee=0.23.0 actionlint=1.7.12 shellcheck=0.11.0 cargo-deny=0.19.0 kubernetes-helm=4.2.0)
 binaries=(mdbook lychee actionlint shellcheck cargo-deny helm)
 
 # Ruff's package on conda-forge would put another Python on the callers' PATH.
 ruff_version=0.16.9
-venv=${CARGO_TARGET_DIR:-target}/ruff
+venv=$target/ruff
 if [ "$("$venv/bin/ruff" --version 2>/dev/null)" != "ruff $ruff_version" ]; then
     python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
     python3 -m venv --clear "$venv"

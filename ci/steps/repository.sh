@@ -4,7 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
-PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
+target=$(ci/steps/cargo-output.sh target)
+PATH=$target/tools/bin:$PATH
 
 # Prints the tracked files that have the suffix or the shebang of a shell script.
 list_shell_scripts() {
@@ -30,7 +31,7 @@ diff <(ci/weekly.sh --list | awk '/^ / { print $1 }' | sort) - <<<"$scheduled" |
     exit 1
 }
 list_shell_scripts | sort -u | xargs -d '\n' shellcheck
-ruff=${CARGO_TARGET_DIR:-target}/ruff/bin/ruff
+ruff=$target/ruff/bin/ruff
 "$ruff" check
 "$ruff" format --check
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do

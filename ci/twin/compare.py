@@ -20,7 +20,7 @@ Exit code: 1 if a plan fails or the table is outdated, 2 for bad input or a run 
 
 import argparse
 import json
-import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -132,20 +132,20 @@ def find_plan(name):
 
 
 def parse_options():
-    release = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("plans", nargs="*", type=find_plan, default=PLANS, metavar="PLAN", help="run only these plans")
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--record", choices=["zookeeper", "gamekeeper"], help="record this system's figures again")
     action.add_argument("--write-table", action="store_true", help="only rewrite the table from the recorded figures")
-    parser.add_argument(
-        "--binaries", type=Path, default=release, help="find sim-exec and gamekeeper here (default: target/release)"
-    )
+    parser.add_argument("--binaries", type=Path, help="find sim-exec and gamekeeper here (default: target/release)")
     parser.add_argument("--jars", type=Path, help="find ZooKeeper's jars here")
     parser.add_argument("--out", type=Path, default=ROOT / "runs/twin", help="write runs here (default: runs/twin)")
     options = parser.parse_args()
     if options.jars and options.record != "zookeeper":
         parser.error("--jars needs --record zookeeper")
+    if not options.binaries and not options.write_table:
+        command = [ROOT / "ci/steps/cargo-output.sh", "profile", "release"]
+        options.binaries = Path(subprocess.check_output(command, text=True).removesuffix("\n"))
     return options
 
 
@@ -171,6 +171,6 @@ def main():
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except (SetupError, OSError) as error:
+    except (SetupError, OSError, subprocess.CalledProcessError) as error:
         print(f"compare.py: {error}", file=sys.stderr)
         sys.exit(2)

@@ -15,8 +15,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # Other builds on this host must not change the inputs of a sweep.
 mkdir "$work/home"
-private=(env -u CARGO_HOME -u CARGO_TARGET_DIR -u XDG_CACHE_HOME -u RUSTFLAGS
-    "RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}" "HOME=$work/home")
+private=(env -u CARGO_HOME -u CARGO_TARGET_DIR -u CARGO_BUILD_TARGET_DIR -u CARGO_BUILD_TARGET
+    -u XDG_CACHE_HOME -u RUSTFLAGS "RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}" "HOME=$work/home")
 
 # CODE TEXT ARGUMENT...: requires this exit code and text from `sim-exec run`.
 expect() {

@@ -61,10 +61,7 @@ defects() {
 
 server() {
     # The system file names the server by its path in target/, even if cargo builds elsewhere.
-    local server
-    server=$(realpath -m "${CARGO_TARGET_DIR:-target}/release/gamekeeper")
-    mkdir -p target/release
-    [ ! -e "$server" ] || [ target/release/gamekeeper -ef "$server" ] || ln -sf "$server" target/release/gamekeeper
+    ci/steps/cargo-output.sh link target/release/gamekeeper
     sweep gamekeeper "${SCALE:-100}" || failures+=("gamekeeper has failed")
 }
 

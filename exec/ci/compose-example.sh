@@ -78,7 +78,7 @@ fi
 
 [[ $# = 0 && $EUID = 0 ]] || { echo "usage: exec/ci/compose-example.sh, as root" >&2; exit 2; }
 ci/steps/install-packages.sh mmdebstrap socat
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
+sim_exec=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 [ -z "${IMAGES:-}" ] || IMAGES=$(realpath -m "$IMAGES")
 [ -z "${KEEP:-}" ] || KEEP=$(realpath -m "$KEEP")
 umask 022
@@ -86,7 +86,7 @@ work=$(mktemp -d)
 socat "UNIX-LISTEN:$work/mirror,fork" "TCP:$mirror:80" &
 relay=$!
 trap 'kill $relay; rm -rf "$work"' EXIT
-install -D "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/bin/sim-exec"
+install -D "$sim_exec" "$work/bin/sim-exec"
 git ls-files -z docs/exec/compose.md exec/examples/compose | xargs -0 cp --parents --target-directory "$work"
 build_base
 exec/ci/docker/with-engine.sh classic exec/ci/compose-example.sh --beside-engine "$work"

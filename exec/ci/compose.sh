@@ -138,7 +138,7 @@ for name; do
     declare -F "check_$name" >/dev/null || usage
 done
 ci/steps/install-packages.sh buildah gdb mmdebstrap strace
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
+sim_exec=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 [ -z "${KEEP:-}" ] || KEEP=$(realpath -m "$KEEP")
 umask 022
 work=$(mktemp -d)
@@ -146,7 +146,7 @@ other=$(mktemp -d -p /dev/shm)
 chown 65534 "$other"
 trap 'rm -rf "$work" "$other"' EXIT
 images=$(realpath -m "${IMAGES:-$work/images}")
-install -D "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/bin/sim-exec"
+install -D "$sim_exec" "$work/bin/sim-exec"
 if ! command -v docker-compose >/dev/null; then
     micromamba create --quiet --yes --prefix "$work/conda" --override-channels --channel conda-forge docker-compose
     PATH=$PATH:$work/conda/bin

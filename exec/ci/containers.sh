@@ -93,10 +93,10 @@ for name; do
     declare -F "check_$name" >/dev/null || usage
 done
 ci/steps/install-packages.sh buildah
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
+sim_exec=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-cp "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}" "$work/sim-exec"
+cp "$sim_exec" "$work/sim-exec"
 cp exec/ci/containers/* "$work"
 images=${IMAGES:-$work/images}
 [ -e "$images/case-musl.tar" ] || exec/ci/containers/build-images.sh "$images"

@@ -11,7 +11,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source ci/steps/test-profile.sh
-keep=$(realpath -m "${KEEP:-${CARGO_TARGET_DIR:-target}/disk-model}")
+keep=${KEEP:-$(ci/steps/cargo-output.sh target)/disk-model}
+keep=$(realpath -m "$keep")
 programs=${1:-500}
 first=${2:-0}
 mkdir -p "$keep"

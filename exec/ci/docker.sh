@@ -19,8 +19,8 @@ for name; do
     [ -e "exec/ci/docker/cases/$name.yaml" ] || usage
 done
 ci/steps/install-packages.sh busybox-static openssl
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
-SIM=$(realpath "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}")
+SIM=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
+SIM=$(realpath "$SIM")
 export SIM
 code=0
 for store in ${STORES:-classic containerd}; do

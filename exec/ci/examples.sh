@@ -31,7 +31,6 @@ searched_max=500
 scale=${SCALE:-100}
 count=${1:-200}
 first=${2:-0}
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 reject() { echo "exec/ci/examples.sh: $*" >&2; exit 2; }
 
@@ -79,11 +78,8 @@ if [[ ${binaries[*]} == *target/release/* || -z ${SIM:-} ]]; then
     PROFILE=release ci/steps/build.sh >/dev/null
 fi
 [[ ${binaries[*]} != *gamekeeper-previous* ]] || ci/server/previous-release.sh
-for binary in "${binaries[@]}"; do
-    mkdir -p "$(dirname "$binary")"
-    [ "$binary" -ef "$target/${binary#target/}" ] || ln -sf "$target/${binary#target/}" "$binary"
-done
-sim=${SIM:-$target/release/sim-exec}
+ci/steps/cargo-output.sh link "${binaries[@]}"
+sim=${SIM:-$(ci/steps/cargo-output.sh profile release)/sim-exec}
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

@@ -17,7 +17,7 @@ done
 sim=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 runs=${KEEP:-runs/explore}
 first=${SEED:-0}
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+target=$(ci/steps/cargo-output.sh target)
 failures=()
 ci/steps/install-packages.sh jq python3
 
@@ -50,14 +50,18 @@ finds() {
 
 # DIRECTORY [PATCH]: builds a copy of the server with segments of 1 KiB, because a short run never fills 16 MiB.
 build_server() {
+    local built
     rm -rf "$1"
     mkdir -p "$1/target"
     # With the checkout's modification times and release build, Cargo compiles only what the patches affect.
     git ls-files -z | tar --null --files-from - --format=posix --create | tar --extract --directory "$1"
     [ ! -d "$target/release" ] || cp -a "$target/release" "$1/target"
     cat exec/ci/small-segments.patch "${@:2}" | patch --quiet --strip 1 --directory "$1"
-    cargo build --quiet --locked --release --bin gamekeeper --manifest-path "$1/Cargo.toml" --target-dir "$1/target"
-    rm -r "$1"/target/release/{build,deps}
+    built=$(ci/steps/cargo-output.sh executable build --quiet --locked --release --bin gamekeeper \
+        --manifest-path "$1/Cargo.toml" --target-dir "$1/target")
+    # The system files name this path, even if `build.target` is set.
+    [ "$built" -ef "$1/target/release/gamekeeper" ] || install -D "$built" "$1/target/release/gamekeeper"
+    rm -rf {"$1/target/release","${built%/*}"}/{build,deps}
 }
 
 server() {

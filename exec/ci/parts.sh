@@ -119,7 +119,7 @@ run_panel() {
     install_packages python3
     build_release
     # SCALE applies only to the rare bugs, because a miss of any other fails the part.
-    step panel exec/examples/known-bugs/run.py --sim "$target/release/sim-exec" \
+    step panel exec/examples/known-bugs/run.py --sim "$release/sim-exec" \
         --rare-seeds "$(scaled 200 1)" --out "$reports/panel-kept"
     publish panel '^\|'
 }

@@ -20,7 +20,7 @@ fail() { echo "exec/ci/portable.sh: $*" >&2; exit 1; }
 
 ci/steps/install-packages.sh busybox-static cpio python3 qemu-system-x86
 command -v go >/dev/null || ci/steps/install-packages.sh golang-go
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
+sim_exec=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 export SIM_EXEC_CACHE=$scratch/cache
@@ -31,7 +31,7 @@ mkdir -p "$inputs" "$keep" "$root"/{dev,proc,tmp,own}
 
 # The simulator's libraries are in /own, so that no file of a run exists at its path.
 sim=$root/own/sim-exec
-strip -o "$sim" "${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}"
+strip -o "$sim" "$sim_exec"
 ldd "$sim" | grep -o '/[^ ]*' | xargs cp -t "$root/own" /bin/busybox
 
 cc -pthread -o "$inputs/c" exec/ci/portable/program.c

@@ -17,7 +17,8 @@ package = { name = "sdk", edition = "2021" }
 bin = [{ name = "sdk", path = "sdk.rs" }]
 dependencies = { antithesis_sdk = "=0.4.0", serde_json = "1" }
 END
-cargo build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$work/target"
+sdk=$("$steps/cargo-output.sh" executable build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$work/target")
+cp "$sdk" "$work/sdk"
 cd "$work"
 python3 -m pip install --quiet --disable-pip-version-check --target python antithesis==0.4.0
 cc coverage.c -ldl -o coverage-glibc
@@ -50,7 +51,7 @@ END
 
 violation="invalid: assertion \`is reported\`"
 expect 1 "$violation" 'python3 -c "from antithesis.assertions import always; always(False, \"is reported\", dict())"'
-expect 1 "$violation" '{dir}/target/debug/sdk'
+expect 1 "$violation" '{dir}/sdk'
 expect 0 valid '{dir}/coverage-glibc && {dir}/coverage-musl'
 expect 0 valid 'node {dir}/node.js'
 expect 0 valid 'busybox nslookup db | grep -F 10.0.0.1'

@@ -19,8 +19,7 @@ fail() { echo "exec/ci/setup-cache.sh: $*" >&2; exit 1; }
 system=exec/examples/postgres/register.toml
 sed -n 's/^# Systems://p' $system | xargs exec/ci/install-systems.sh
 sed -n 's/^# Debian packages://p' $system | xargs ci/steps/install-packages.sh
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
-sim=${SIM:-${CARGO_TARGET_DIR:-target}/release/sim-exec}
+sim=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 export SIM_EXEC_CACHE=$scratch/cache

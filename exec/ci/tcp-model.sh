@@ -11,8 +11,7 @@
 #   KEEP=DIR    keep the observations and runs here (default: target/tcp-model)
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-target=${CARGO_TARGET_DIR:-target}
+keep=${KEEP:-$(ci/steps/cargo-output.sh target)/tcp-model}
 ci/steps/install-packages.sh python3 iproute2 nftables
-[ -n "${SIM:-}" ] || PROFILE=release ci/steps/build.sh >/dev/null
-exec python3 -B exec/ci/tcp/compare.py --sim "${SIM:-$target/release/sim-exec}" \
-    --out "${KEEP:-$target/tcp-model}" --rounds "${1:-16}" --first "${2:-0}" "${@:3}"
+sim=${SIM:-$(PROFILE=release ci/steps/build.sh)/sim-exec}
+exec python3 -B exec/ci/tcp/compare.py --sim "$sim" --out "$keep" --rounds "${1:-16}" --first "${2:-0}" "${@:3}"

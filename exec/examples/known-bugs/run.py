@@ -35,9 +35,7 @@ def abort(message):
 
 @functools.cache
 def prepare(command):
-    # The system files expect binaries in target/.
-    env = {**os.environ, "CARGO_TARGET_DIR": "target"}
-    if subprocess.run(command, shell=True, cwd=ROOT, env=env, stdout=sys.stderr).returncode:
+    if subprocess.run(command, shell=True, cwd=ROOT, stdout=sys.stderr).returncode:
         abort(f"`{command}` failed")
 
 
@@ -50,6 +48,9 @@ def install(system):
         prepare(f"exec/ci/install-systems.sh {systems}")
     if command := comments.get("Build"):
         prepare(command)
+    # The system files name their binaries by paths in target/, even if Cargo builds elsewhere.
+    for binary in re.findall(r"target/(?:debug|release)/[\w-]+", system):
+        prepare(f"ci/steps/cargo-output.sh link {binary}")
 
 
 def read_system(path, versions, out):
@@ -191,6 +192,7 @@ def main():
         parser.error("--seeds and --rare-seeds must be positive, and --first must not be negative")
     if not options.sim:
         prepare("cargo build --release --quiet --locked --bin sim-exec")
+        prepare("ci/steps/cargo-output.sh link target/release/sim-exec")
         options.sim = ROOT / "target/release/sim-exec"
 
     panel = Panel(options)
