@@ -60,12 +60,16 @@ pub struct Epoch(pub u32);
 impl Epoch {
     pub const ZERO: Epoch = Epoch(0);
 
-    /// The epoch for data that is imported at `wall_ms` (Unix ms): the number of minutes since
-    /// 2020. Later imports get later epochs, and imports within the same minute get the same epoch.
+    /// The epoch for data that is imported at `wall_ms` (Unix ms): the number of quarter hours since
+    /// 2020. Later imports get later epochs, and imports within one quarter of an hour get the same.
+    ///
+    /// Zxids of these epochs stay below 2^53 until 2079. JavaScript clients hold zxids in doubles,
+    /// which round larger ones, so that two lock holders would get the same fencing token.
     pub fn of_import(wall_ms: i64) -> Epoch {
-        const MINUTES_TO_2020: i64 = 26_297_280;
-        let minutes = wall_ms / 60_000 - MINUTES_TO_2020;
-        Epoch(u32::try_from(minutes).unwrap_or(0))
+        const ORIGIN_MS: i64 = 1_577_836_800_000;
+        const QUARTER_HOUR_MS: i64 = 15 * 60_000;
+        let quarters = wall_ms.saturating_sub(ORIGIN_MS) / QUARTER_HOUR_MS;
+        Epoch(u32::try_from(quarters).unwrap_or(0))
     }
 }
 
@@ -104,3 +108,17 @@ impl fmt::Display for SessionId {
 /// The id of a request on its connection, chosen by the client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash)]
 pub struct Xid(pub i32);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zxids_of_an_import_fit_into_a_double_until_2079() {
+        const YEAR_2020_MS: i64 = 1_577_836_800_000;
+        const YEAR_2079_MS: i64 = 3_439_756_800_000;
+        assert_eq!(Epoch::of_import(0), Epoch::ZERO);
+        assert_eq!(Epoch::of_import(YEAR_2020_MS + 3_600_000), Epoch(4));
+        assert!(Zxid::new(Epoch::of_import(YEAR_2079_MS), u32::MAX).0 < 1 << 53);
+    }
+}

@@ -102,7 +102,7 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
 
 /// Formats an object that has at least one member, followed by `more` members.
 fn object(members: &Value, more: Vec<Part>) -> Listing {
-    let text = format!("{members:#}");
+    let text = pretty(members, 0);
     let open = text.strip_suffix("\n}").expect("the object has a member");
     let mut parts = vec![open.into()];
     parts.extend(more);
@@ -110,20 +110,44 @@ fn object(members: &Value, more: Vec<Part>) -> Listing {
     Listing::new(parts)
 }
 
+/// Formats JSON with the spacing of ZooKeeper's pretty printer, because scripts match text such as
+/// `"server_state" : "leader"`. The value is nested in `depth` objects.
+pub(crate) fn pretty(value: &Value, depth: usize) -> String {
+    let indent = "  ".repeat(depth);
+    match value {
+        Value::Object(members) if members.is_empty() => "{ }".into(),
+        Value::Object(members) => {
+            let lines: Vec<String> = members
+                .iter()
+                .map(|(key, value)| {
+                    format!("{indent}  {} : {}", json!(key), pretty(value, depth + 1))
+                })
+                .collect();
+            format!("{{\n{}\n{indent}}}", lines.join(",\n"))
+        }
+        Value::Array(items) if items.is_empty() => "[ ]".into(),
+        Value::Array(items) => {
+            let items: Vec<String> = items.iter().map(|item| pretty(item, depth)).collect();
+            format!("[ {} ]", items.join(", "))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.to_string(),
+    }
+}
+
 /// The JSON members of a response that grow with the number of clients. Each starts with a comma.
 fn lists(command: &str) -> Vec<Part> {
     let map = |key: &str, rows: fn(Format) -> Part| {
         vec![
-            format!(",\n  \"{key}\": {{").into(),
+            format!(",\n  \"{key}\" : {{").into(),
             rows(Format::Json),
             "}".into(),
         ]
     };
     let connections = |brief: bool| {
         let all = listing::connections(",", move |conn, now| {
-            format!("\n{:#}", connection(conn, brief, now)).replace('\n', "\n    ")
+            format!("\n    {}", pretty(&connection(conn, brief, now), 2))
         });
-        vec![",\n  \"connections\": [".into(), all, "\n  ]".into()]
+        vec![",\n  \"connections\" : [".into(), all, "\n  ]".into()]
     };
     match command {
         "connections" => connections(false),
@@ -135,7 +159,7 @@ fn lists(command: &str) -> Vec<Part> {
         }
         "watch_summary" => vec![listing::watch_counts(|counts| {
             format!(
-                ",\n  \"num_connections\": {},\n  \"num_paths\": {},\n  \"num_total_watches\": {}",
+                ",\n  \"num_connections\" : {},\n  \"num_paths\" : {},\n  \"num_total_watches\" : {}",
                 counts.connections, counts.paths, counts.watches
             )
         })],

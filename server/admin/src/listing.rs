@@ -115,7 +115,7 @@ impl Format {
     fn row(self, row: Row, previous: Option<u128>, now: Now) -> Vec<Part> {
         let (between, before, after, indent) = match self {
             Format::Lines(suffix) => ("\n", "", suffix, "\n\t"),
-            Format::Json => ("\n    ],", "\n    \"", "\": [", "\n      "),
+            Format::Json => ("\n    ],", "\n    \"", "\" : [", "\n      "),
         };
         let mut parts: Vec<Part> = Vec::new();
         if previous != Some(row.group) {

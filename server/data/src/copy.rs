@@ -271,7 +271,13 @@ impl StoreDirs {
     }
 
     fn copy_once(&self, to: &Path, options: ReadOptions) -> io::Result<u64> {
-        self.dirs().try_for_each(|dir| dir.read_dir().map(drop))?;
+        for dir in self.dirs() {
+            match dir.read_dir() {
+                // A lost disk takes its directory with it, and the other one may still hold data.
+                Err(error) if error.kind() == io::ErrorKind::NotFound && options.accept_loss => {}
+                listed => drop(listed?),
+            }
+        }
         let mut files: Vec<_> = self.files().into_iter().collect();
         // Recovery reads no other file, so damage to one must not fail the copy.
         let prefixes = ["log.", "snap.", "epoch.", "mark"];

@@ -170,6 +170,16 @@ pub async fn import(
             occupied.join("; ")
         );
     }
+    // The owner of `dataDir` could otherwise link a source in it to data that only root may read.
+    let is_replaceable = |source: &Path| {
+        let dirs = [apache_dir(source), own_dir(source)];
+        owner::is_inside(cfg, source)
+            && (owner::find_foreign_link(source).is_some()
+                || dirs.iter().any(|dir| owner::is_controlled_by_user(dir)))
+    };
+    if is_replaceable(from) || is_replaceable(from_logs) {
+        become_owner(cfg)?;
+    }
     let Imported {
         mut database,
         mut origin,
@@ -177,7 +187,7 @@ pub async fn import(
         time_ms,
     } = if from.is_file() {
         takeover::warn_if_taken_over(from.parent().as_slice());
-        read_single(from, options)?
+        read_single(cfg, from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
     } else {
@@ -185,6 +195,7 @@ pub async fn import(
         let logs = apache_dir(from_logs);
         takeover::warn_if_taken_over(&[&snapshots, &logs]);
         read_apache(
+            cfg,
             &snapshots,
             &logs,
             options,
@@ -253,8 +264,13 @@ fn has_other_voter(cfg: &ZooCfg) -> bool {
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
 pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> anyhow::Result<usize> {
-    let Imported { database, .. } =
-        read_apache(dir, log_dir, ReadOptions::default(), has_other_voter(cfg))?;
+    let Imported { database, .. } = read_apache(
+        cfg,
+        dir,
+        log_dir,
+        ReadOptions::default(),
+        has_other_voter(cfg),
+    )?;
     check_sessions(&database)?;
     check_space(cfg, &database)?;
     Ok(database.tree().node_count())
@@ -432,7 +448,7 @@ async fn read_store(
         .read_copy(config, &within, SNAPSHOT_COPY, options)
         .await?;
     let last = data.database.last_zxid();
-    let zxid = Zxid::new(epoch_of_import(data.accepted), last.counter());
+    let zxid = Zxid::new(epoch_of_import(cfg, data.accepted), last.counter());
     let database = database_of(State::from(&data.database), zxid);
     Ok(Imported {
         database: database.map_err(|error| at(&dirs.dir, error))?,
@@ -442,7 +458,7 @@ async fn read_store(
     })
 }
 
-fn read_single(file: &Path, options: ReadOptions) -> anyhow::Result<Imported> {
+fn read_single(cfg: &ZooCfg, file: &Path, options: ReadOptions) -> anyhow::Result<Imported> {
     if options.until.is_some() {
         let hint = "specify a directory with --from";
         return Err(at(file, format!("--until needs a transaction log: {hint}")));
@@ -460,13 +476,14 @@ fn read_single(file: &Path, options: ReadOptions) -> anyhow::Result<Imported> {
         );
     }
     let last = snapshot_end(&snapshot, &state);
-    imported(state, last, file)
+    imported(cfg, state, last, file)
 }
 
 /// Reads Apache ZooKeeper's directories. An outdated log, which ends before the snapshot begins, is
 /// an error unless `counts_logs` is set. A takeover sets that flag if there are other voters,
 /// because bootstrap then requires a majority of the voters to have a current log.
 fn read_apache(
+    cfg: &ZooCfg,
     dir: &Path,
     log_dir: &Path,
     options: ReadOptions,
@@ -491,7 +508,7 @@ fn read_apache(
         database,
         mut origin,
         ..
-    } = imported(state, last, dir)?;
+    } = imported(cfg, state, last, dir)?;
     origin.checksums = checksums;
     // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
     // bootstrap prefer any complete import.
@@ -520,7 +537,12 @@ fn read_apache(
     })
 }
 
-fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> anyhow::Result<Imported> {
+fn imported(
+    cfg: &ZooCfg,
+    mut state: State<'_>,
+    last: Zxid,
+    from: &Path,
+) -> anyhow::Result<Imported> {
     let nodes = state.end_lost_sessions(last);
     if nodes > 0 {
         warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
@@ -532,7 +554,7 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> anyhow::Result<Imp
     let known = epoch("acceptedEpoch")
         .max(epoch("currentEpoch"))
         .max(last.epoch());
-    let zxid = Zxid::new(epoch_of_import(known), last.counter());
+    let zxid = Zxid::new(epoch_of_import(cfg, known), last.counter());
     let database = database_of(state, zxid).map_err(|error| at(from, error))?;
     let current = epoch("currentEpoch").max(last.epoch());
     Ok(Imported {
@@ -554,7 +576,14 @@ fn origin_at(current: Epoch, last: Zxid) -> Origin {
 ///
 /// An import starts a new history. A server that still has the old history, or that of an earlier
 /// import, must not mistake its own transactions for those of the new one.
-fn epoch_of_import(known: Epoch) -> Epoch {
+fn epoch_of_import(cfg: &ZooCfg, mut known: Epoch) -> Epoch {
+    // If ZooKeeper's files are unreadable or corrupt, no import counts as being after the takeover.
+    if cfg.takes_over
+        && let Ok(before) = takeover::last_epoch_before(cfg)
+        && before.0 < EPOCH_MAX
+    {
+        known = known.max(before);
+    }
     let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = Epoch::of_import(i64::try_from(unix.as_millis()).unwrap_or(0));
     now.max(Epoch(known.0.saturating_add(1)))

@@ -27,6 +27,7 @@ use gamekeeper_server::{HostConfig, Monitor, Query, Report, serve};
 use gamekeeper_tokio::tls::Tls;
 use gamekeeper_tokio::{Encrypted, Encryption, TokioRuntime};
 use nix::sys::stat::{Mode, umask};
+use nix::unistd::Uid;
 use sd_notify::NotifyState;
 use std::io::{self, IsTerminal, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -200,6 +201,7 @@ fn main() -> ExitCode {
     // ask for them, but many hosts enable them for all processes.
     #[cfg(target_os = "linux")]
     let _best_effort = nix::sys::prctl::set_thp_disable(true);
+    let first_user = Uid::effective();
     let ended = match Arguments::try_parse() {
         Ok(arguments) => {
             open_log(&arguments);
@@ -223,7 +225,15 @@ fn main() -> ExitCode {
     match ended {
         Ok(code) => code,
         Err(error) => {
-            let _ = writeln!(io::stderr(), "gamekeeper: {error:#}");
+            let mut text = format!("{error:#}");
+            let user = Uid::effective();
+            if user != first_user && text.contains("Permission denied") {
+                text += &format!(
+                    ". The process has become uid {user}, the owner of its directories. Check where any symbolic link \
+                     in that path leads, and then give that user dataDir and dataLogDir with their content"
+                );
+            }
+            let _ = writeln!(io::stderr(), "gamekeeper: {text}");
             ExitCode::from(2)
         }
     }
@@ -424,6 +434,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         let hint = "raise the log level, or set gamekeeper.auditFile";
         bail!("audit.enable needs --log-level info: {hint}");
     }
+    takeover::warn_if_unfenced(&cfg);
     if takeover::is_due(&cfg)? {
         check_keys(&cfg)?;
         takeover::take_over(&cfg, server_config(&cfg, Now::default()).store)?;

@@ -2,6 +2,7 @@
 //! level. They need POST and the super user's password.
 
 use super::{Admin, Page, not_responding, text, whole};
+use crate::admin_commands::pretty;
 use crate::log_level;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Input, ServerId};
@@ -43,7 +44,7 @@ fn page(command: &str, outcome: Outcome) -> Page {
     Page {
         status,
         content_type: "application/json",
-        body: whole(format!("{body:#}\n")),
+        body: whole(pretty(&body, 0) + "\n"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::super::{Until, read_apache};
 use super::*;
+use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::jute::Writer;
 use gamekeeper_core::proto::{Acl, CreateOp};
@@ -50,10 +51,16 @@ fn error_of(snapshot: u64, corrupt: &[u64], logs: &[(u64, Vec<u8>)]) -> String {
     for (zxid, bytes) in logs {
         write("log", *zxid, bytes);
     }
-    read_apache(dir.path(), dir.path(), ReadOptions::default(), false)
-        .err()
-        .map(|error| format!("{error:#}"))
-        .unwrap_or_default()
+    read_apache(
+        &ZooCfg::without_file(),
+        dir.path(),
+        dir.path(),
+        ReadOptions::default(),
+        false,
+    )
+    .err()
+    .map(|error| format!("{error:#}"))
+    .unwrap_or_default()
 }
 
 fn logs(all: &[&[u64]]) -> Vec<(u64, Vec<u8>)> {
@@ -165,13 +172,25 @@ impl Apache {
     fn import(&self, until: Option<&str>, accept_loss: bool) -> anyhow::Result<Database> {
         let until = until.map(|text| text.parse::<Until>().expect("is valid"));
         let dir = self.dir.path();
-        read_apache(dir, dir, ReadOptions { until, accept_loss }, false)
-            .map(|imported| imported.database)
+        read_apache(
+            &ZooCfg::without_file(),
+            dir,
+            dir,
+            ReadOptions { until, accept_loss },
+            false,
+        )
+        .map(|imported| imported.database)
     }
 
     fn checksums(&self) -> Checksums {
         let dir = self.dir.path();
-        let imported = read_apache(dir, dir, ReadOptions::default(), false);
+        let imported = read_apache(
+            &ZooCfg::without_file(),
+            dir,
+            dir,
+            ReadOptions::default(),
+            false,
+        );
         imported.expect("imports").origin.checksums
     }
 
@@ -263,9 +282,15 @@ fn a_snapshot_of_another_server_does_not_hide_a_gap_in_the_log() {
     apache.log(2 * EPOCH + 1, &[create("/c")]);
     let dir = apache.dir.path();
     let counts = || {
-        let origin = read_apache(dir, dir, ReadOptions::default(), true)
-            .expect("imports")
-            .origin;
+        let origin = read_apache(
+            &ZooCfg::without_file(),
+            dir,
+            dir,
+            ReadOptions::default(),
+            true,
+        )
+        .expect("imports")
+        .origin;
         origin != Default::default()
     };
     assert!(!counts());
@@ -379,7 +404,13 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
         let dir = apache.dir.path();
         let until = None;
         let accept_loss = true;
-        let imported = read_apache(dir, dir, ReadOptions { until, accept_loss }, false);
+        let imported = read_apache(
+            &ZooCfg::without_file(),
+            dir,
+            dir,
+            ReadOptions { until, accept_loss },
+            false,
+        );
         imported.expect("the loss is accepted").origin.position
     };
     let mut apache = Apache::new();
@@ -424,9 +455,15 @@ fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
         assert!(apache.names(None, false).contains("before the snapshot"));
         let dir = apache.dir.path();
         fs::write(dir.join("currentEpoch"), "1").expect("writes");
-        let origin = read_apache(dir, dir, ReadOptions::default(), true)
-            .expect("imports")
-            .origin;
+        let origin = read_apache(
+            &ZooCfg::without_file(),
+            dir,
+            dir,
+            ReadOptions::default(),
+            true,
+        )
+        .expect("imports")
+        .origin;
         assert_eq!(origin, Default::default());
     }
 }

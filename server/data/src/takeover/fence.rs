@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use strum::IntoStaticStr;
 
-pub const FENCE_FILE: &str = "log.7fffffffffffffff";
+const FENCE_FILE: &str = "log.7fffffffffffffff";
 
 /// A second file of the fence, whose name explains why ZooKeeper cannot start. ZooKeeper reads this
 /// file first and prints the name, so an operator does not mistake the fence for a corrupt log. It
@@ -48,6 +48,12 @@ impl Stage {
     fn name(self) -> &'static str {
         self.into()
     }
+}
+
+/// True if there is a fence. Unlike [`read`], this tolerates an unreadable `version-2`, which a server
+/// without a takeover does not need.
+pub fn exists(cfg: &ZooCfg) -> bool {
+    roots(cfg).any(|root| root.join(APACHE_DIR).join(FENCE_FILE).exists())
 }
 
 /// Reads the stage, or returns `None` if there is no fence. Unrecognised text counts as

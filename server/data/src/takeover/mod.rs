@@ -18,10 +18,9 @@ pub use fence::is_fence;
 use crate::owner::roots;
 use crate::{APACHE_DIR, at};
 use anyhow::{anyhow, bail};
-use fence::{FENCE_FILE, Stage};
+use fence::Stage;
 use gamekeeper_config::{ZooCfg, inherited, own_dir};
 use gamekeeper_core::base::Epoch;
-use gamekeeper_core::base::limits::EPOCHS_AHEAD_MAX;
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
 use gamekeeper_core::replication::zab::status::Origin;
@@ -49,6 +48,11 @@ const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 /// would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
+/// The number of ZooKeeper's elections that this server may have missed. After a rollback, a takeover
+/// begins this many quarter hours ahead of the clock, so a larger number would delay the time at which a
+/// restore overtakes it.
+const MISSED_EPOCHS_MAX: u32 = 100;
+
 /// Precedes advice that discards an import.
 const SAVE_IMPORT: &str = "If the source of the import is gone, the directory `gamekeeper` is the last copy of that data, \
     so back it up first";
@@ -63,11 +67,13 @@ const OLD_SCRIPTS: &str = "The directory version-2 gets no further writes, so re
 /// If the server must not start.
 pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
     let apache = cfg.data_dir.join(APACHE_DIR);
-    let is_fenced = |root: &Path| root.join(APACHE_DIR).join(FENCE_FILE).exists();
-    if !cfg.takes_over && !roots(cfg).any(is_fenced) {
+    if !cfg.takes_over && !fence::exists(cfg) {
         return Ok(false);
     }
     let stage = fence::read(cfg)?;
+    if is_data_missing(cfg)? {
+        report_missing_data(cfg)?;
+    }
     if has_joined(cfg) {
         if stage.is_some() || !apache::has_files(cfg)? {
             return Ok(false);
@@ -124,6 +130,49 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
         ));
     }
     Ok(is_due)
+}
+
+/// True if the fence says that the takeover has finished, but `dataDir` has neither an import nor the
+/// data of an ensemble. An empty log does not count, because every start creates one.
+fn is_data_missing(cfg: &ZooCfg) -> anyhow::Result<bool> {
+    if fence::read(cfg)? != Some(Stage::Imported) || imported_file(cfg).exists() {
+        return Ok(false);
+    }
+    // The log in a separate `dataLogDir` is useless without the rest.
+    let has_joined = own_dir(&cfg.data_dir).exists() && has_joined(cfg);
+    Ok(!has_joined && origin::read(cfg)?.is_none())
+}
+
+/// Stops a sole voter, which would otherwise serve an empty tree. Any other server only warns, because
+/// its disk may have been replaced. It cannot create an empty ensemble; see [`origin::reported`].
+fn report_missing_data(cfg: &ZooCfg) -> anyhow::Result<()> {
+    let problem = format!(
+        "the takeover has finished, but its data is missing from {}. {APACHE_DIR} has only the data from before the \
+         takeover. If dataDir was moved, look for the directory `gamekeeper` in the previous dataDir and dataLogDir, \
+         and put it in place of the present one. Otherwise check the mounts",
+        own_dir(&cfg.data_dir).display()
+    );
+    if !crate::has_other_voter(cfg) {
+        bail!("{problem}. If the data is lost, follow docs/operating/restore.md");
+    }
+    warn!(
+        "{problem}. If the data is lost, this server can fetch it once the other voters have a leader"
+    );
+    Ok(())
+}
+
+/// Warns if this server's data came from a takeover whose fence has gone. An old script may have
+/// deleted `version-2` in order to reset the server.
+pub fn warn_if_unfenced(cfg: &ZooCfg) {
+    let file = imported_file(cfg);
+    if file.exists() && matches!(fence::read(cfg), Ok(None)) {
+        warn!(
+            "the fence of the takeover is gone. Deleting {APACHE_DIR} resets nothing, because the data is in {}, and \
+             Apache ZooKeeper can now start beside it. If that was intended, delete {} to end this warning",
+            own_dir(&cfg.data_dir).display(),
+            file.display()
+        );
+    }
 }
 
 /// Reads the files that a takeover would import, and returns a summary. ZooKeeper may be running.
@@ -255,11 +304,17 @@ fn apache_epoch(cfg: &ZooCfg) -> anyhow::Result<u32> {
     Ok(text.map_or(0, |text| text.trim().parse().unwrap_or(u32::MAX)))
 }
 
-/// True if the imported data was written by Gamekeeper after the takeover. Its epoch is then far
-/// above ZooKeeper's, and elections alone cannot raise the epoch that far.
+/// True if the imported data was written by Gamekeeper after the takeover, and not by another
+/// ZooKeeper server.
 fn is_after_takeover(cfg: &ZooCfg, origin: &Origin) -> anyhow::Result<bool> {
+    Ok(origin.position.last.epoch() > last_epoch_before(cfg)?)
+}
+
+/// The last epoch that can stem from before the takeover. An import for the takeover gets a later one.
+/// The clock alone would not ensure that, because ZooKeeper may itself have started from an export.
+pub(crate) fn last_epoch_before(cfg: &ZooCfg) -> anyhow::Result<Epoch> {
     let known = apache_epoch(cfg)?.max(apache::last_snapshot(cfg)?.epoch().0);
-    Ok(origin.position.last.epoch().0 > known.saturating_add(EPOCHS_AHEAD_MAX))
+    Ok(Epoch(known.saturating_add(MISSED_EPOCHS_MAX)))
 }
 
 /// Marks a manual import as incomplete if it is [behind](origin_if_behind).

@@ -5,7 +5,7 @@
 //! it.
 
 use super::fence::{self, Stage};
-use super::{SAVE_IMPORT, apache, has_joined};
+use super::{SAVE_IMPORT, apache, has_joined, is_data_missing};
 use crate::at;
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::{Epoch, Zxid};
@@ -31,9 +31,14 @@ pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
 /// The origin that this server reports for the bootstrap.
 ///
 /// The origin is zero (epoch 0, zxid 0) if the server has fenced ZooKeeper's files but has no
-/// imported data. A server without such files may have mounted the wrong disk, so it reports no
-/// origin and can only join an ensemble.
+/// imported data. A server that has found no such files may have mounted the wrong disk, so it reports
+/// no origin and can only join an ensemble.
 pub fn reported(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
+    // An origin makes every voter run the checks of a takeover, even without `gamekeeper.takeover`.
+    // They could otherwise create an empty ensemble, and clients would take it for the old one.
+    if fence::exists(cfg) && is_data_missing(cfg)? {
+        return Ok(Some(Origin::default()));
+    }
     let stored = read(cfg)?;
     if stored.is_some() || !cfg.takes_over {
         return Ok(stored);

@@ -31,6 +31,8 @@ fn commands_agree_with_zookeeper_with_and_without_a_quorum() {
 
     let other = second.start();
     server.wait();
+    let (_, text) = get(http, "/commands/srvr");
+    assert!(text.contains("\n    \"server_state\" : \""), "{text}");
     let conf = server.ask("conf");
     assert!(conf.contains("\nelectionPort=3881\n") && conf.contains("\nversion="));
     let state = command(http, "zabstate");
@@ -84,7 +86,7 @@ fn without_a_quorum_a_restarted_voter_has_no_mode_and_an_empty_one_reports_why()
     assert_eq!(command(empty.admin, "ruok")["error"], json!(null));
     let (code, text) = intact.run("status", &[]);
     assert!(
-        code == Some(1) && text.contains("server 2 cannot vote"),
+        code == Some(1) && text.contains("server 2: this server is empty"),
         "{text}"
     );
 

@@ -203,3 +203,25 @@ async fn a_time_in_a_corrupt_part_of_the_log_is_rejected() {
     let dump = until(&intact.to_string()).expect("restores");
     assert_eq!(count_nodes(&dump), 1);
 }
+
+#[tokio::test]
+async fn the_advised_export_saves_the_log_of_a_lost_data_directory() {
+    let site = Site::new("");
+    let cfg = site.cfg();
+    let text = fs::read_to_string(&cfg).expect("reads");
+    fs::write(&cfg, format!("{text}\ndataLogDir={}/log\n", site.dir())).expect("writes");
+    let server = site.start();
+    create(&connect(&server).await, "/saved").await;
+    drop(server);
+    for lost in ["data/gamekeeper", "data"] {
+        fs::remove_dir_all(format!("{}/{lost}", site.dir())).expect("deletes");
+        let (_, text) = run(&[&cfg]);
+        assert!(text.contains("--to DIR --accept-loss"), "{text}");
+        let to = format!("{}/saved-{lost}", site.dir());
+        let (code, text) = run(&["export", &cfg, "--to", &to, "--accept-loss"]);
+        assert!(
+            code == Some(0) && text.contains("exported 5 nodes"),
+            "{text}"
+        );
+    }
+}

@@ -378,8 +378,7 @@ async fn the_fence_in_the_log_directory_outlives_the_data_directory() {
         fs::remove_dir_all(data(&site, dir)).expect("deletes");
     }
     must_fail(&["undo-takeover", &site.cfg()], "may have joined");
-    let (code, text) = run(&["check", &site.cfg()]);
-    assert!(code == Some(0) && !text.contains("take"), "{text}");
+    must_fail(&["check", &site.cfg()], MISSING);
 }
 
 #[tokio::test]
@@ -512,4 +511,63 @@ async fn only_changed_log_content_repeats_the_import() {
     // This byte belongs to the database id in the header, which the import ignores.
     bytes[15] ^= 1;
     assert!(is_due(&bytes));
+}
+
+fn remove_takeover_setting(site: &Site) {
+    let text = fs::read_to_string(site.cfg()).expect("reads");
+    fs::write(site.cfg(), text.replace("gamekeeper.takeover=true", "")).expect("writes");
+}
+
+const MISSING: &str = "the takeover has finished, but its data is missing";
+
+#[tokio::test]
+async fn a_sole_voter_stops_if_only_the_fence_was_moved_and_warns_if_only_the_fence_was_deleted() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    assert_eq!(site.start().signal("-TERM"), Some(0));
+    let elsewhere = Path::new(&site.dir()).join("elsewhere");
+    fs::rename(data(&site, "gamekeeper"), &elsewhere).expect("moves");
+    must_fail(&[&site.cfg()], MISSING);
+    remove_takeover_setting(&site);
+    must_fail(&[&site.cfg()], MISSING);
+
+    fs::rename(&elsewhere, data(&site, "gamekeeper")).expect("moves");
+    fs::remove_dir_all(data(&site, "version-2")).expect("deletes");
+    let mut server = site.spawn();
+    server.logs("Deleting version-2 resets nothing");
+    assert!(has_node(&server, "/new").await);
+}
+
+#[tokio::test]
+async fn voters_that_have_only_the_fence_create_no_empty_ensemble() {
+    let sites = ensemble(TAKEOVER);
+    install_with_a_lagging_server(&sites).await;
+    let servers = sites.each_ref().map(Site::spawn);
+    servers.iter().for_each(Server::wait);
+    drop(servers);
+    for site in &sites {
+        fs::remove_dir_all(data(site, "gamekeeper")).expect("deletes");
+        run_alone(site);
+        remove_takeover_setting(site);
+    }
+    let mut servers = sites.each_ref().map(Site::spawn);
+    servers[2].logs(MISSING);
+    servers[2].logs("servers [1,2,3] have none");
+}
+
+#[tokio::test]
+async fn a_backup_is_after_the_takeover_even_if_zookeeper_had_a_large_epoch() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    fs::write(data(&site, "version-2/currentEpoch"), "3600000").expect("writes");
+    let backup = format!("{}/backup", site.dir());
+    let server = site.start();
+    create(&connect(&server).await, "/after").await;
+    assert_eq!(run(&["export", &site.cfg(), "--to", &backup]).0, Some(0));
+    drop(server);
+    fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
+    let (code, text) = run(&["import", &site.cfg(), "--from", &backup]);
+    assert!(code == Some(0) && !text.contains("predates"), "{text}");
+    assert!(text.contains("import it with --end-sessions"), "{text}");
+    assert!(has_node(&site.spawn(), "/after").await);
 }
