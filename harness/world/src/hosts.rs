@@ -45,8 +45,7 @@ impl World {
         };
         let state = State {
             hosts: vec![conductor],
-            aliases: Default::default(),
-            name_outage_ms: None,
+            names: Default::default(),
             net,
             directories: Vec::new(),
             panic: None,
@@ -88,19 +87,6 @@ impl World {
             });
             HostId::at(state.hosts.len() - 1)
         })
-    }
-
-    /// Makes `name` resolve to a host. With `None` the name no longer resolves.
-    pub fn set_alias(&self, name: &str, host: Option<HostId>) {
-        self.inner.with(|state, _| match host {
-            Some(host) => state.aliases.insert(name.to_string(), host),
-            None => state.aliases.remove(name),
-        });
-    }
-
-    /// Makes every name resolution fail after this many milliseconds. `None` ends the outage.
-    pub fn set_name_outage(&self, wait_ms: Option<u64>) {
-        self.inner.with(|state, _| state.name_outage_ms = wait_ms);
     }
 
     /// Starts a process on a host, powering the machine on if necessary. No process may be running

@@ -3,6 +3,7 @@
 use super::disk::Directory;
 use super::disk::handle::SimDisk;
 use super::host_id::HostId;
+use super::names::Lookups;
 use super::panics::take_panic;
 use super::state::Process;
 use super::steps;
@@ -119,17 +120,29 @@ impl Runtime for SimRuntime {
         if let Ok(addr) = name.parse() {
             return Ok(vec![addr]);
         }
-        if let Some(wait_ms) = self.process.inner.with(|state, _| state.name_outage_ms) {
-            self.sleep_until(self.now().mono.plus_ms(wait_ms)).await;
-            return Err(io::Error::other("temporary failure in name resolution"));
+        let inner = &self.process.inner;
+        let me = self.process.host;
+        let (lookups, now_ns) = inner.with(|state, env| (state.names.lookups, env.now_ns));
+        match lookups {
+            Lookups::Prompt => {}
+            Lookups::Slow(ms_max) => {
+                let key = Key::new(inner.config.seed, "lookups").and(me.index() as u64);
+                let wait_ms = key.and(now_ns).upto(ms_max);
+                self.sleep_until(self.now().mono.plus_ms(wait_ms)).await;
+            }
+            Lookups::Failing(wait_ms) => {
+                self.sleep_until(self.now().mono.plus_ms(wait_ms)).await;
+                return Err(io::Error::other("temporary failure in name resolution"));
+            }
         }
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no host for {name}"));
         let (name, port) = name.rsplit_once(':').ok_or_else(unknown)?;
         let port = port.parse().map_err(|_| unknown())?;
-        let ip = self.process.inner.with(|state, _| {
+        let ip = inner.with(|state, env| {
             let host = state.hosts.iter().find(|known| known.name == name);
-            let aliased = state.aliases.get(name).map(|host| state.host(*host));
-            host.or(aliased).map(|host| host.ip)
+            let aliased = state.names.answer(me, name, env.now_ns);
+            host.or(aliased.map(|host| state.host(host)))
+                .map(|host| host.ip)
         });
         Ok(vec![SocketAddr::new(ip.ok_or_else(unknown)?, port)])
     }

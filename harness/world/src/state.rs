@@ -5,6 +5,7 @@ use super::clock::HostClock;
 use super::conn::{Env, Net};
 use super::disk::{Directory, DiskConfig};
 use super::host_id::HostId;
+use super::names::Names;
 use super::net_faults::Termination;
 use super::panics::Panic;
 use super::route::NetConfig;
@@ -64,10 +65,7 @@ pub(super) struct HostMain {
 
 pub(super) struct State {
     pub(super) hosts: Vec<Host>,
-    /// Host names that resolve in addition to the names of `hosts`.
-    pub(super) aliases: std::collections::BTreeMap<String, HostId>,
-    /// During a name resolution outage, the duration of each attempt in milliseconds.
-    pub(super) name_outage_ms: Option<u64>,
+    pub(super) names: Names,
     pub(super) net: Net,
     pub(super) directories: Vec<Directory>,
     /// The first panic of any process.

@@ -166,6 +166,7 @@ invariants! {
     LiveSessionKept(FaultModel, "a session lasts for its timeout after each heartbeat that the leader must have learned of", "activity that was not reported, or a timeout that runs while the leader is paused"),
     TimelyExpiry(FaultModel, "a leader expires the session of an unresponsive client within a deadline, which its pauses and the time without a quorum suspend", "activity that is reported late or repeatedly, an outage that is credited too generously, or an expiry that was dropped"),
     LearnerCatchesUp(FaultModel, "a healthy member catches up with a healthy leader while clients write", "a synchronisation that stalls, or that times out and begins again"),
+    TwinIsReplaced(Always, "once every host resolves the names alike, the processes at those names serve after few elections, a process that has lost its name does not, and no acknowledged write is missing", "trust in a process that outlives the answer of DNS"),
     CopyElects(Always, "an ensemble restored from a backup elects a leader of its own", "a server that waits for the addresses of the original ensemble"),
     Convergence(Always, "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),
 

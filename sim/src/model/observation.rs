@@ -43,7 +43,7 @@ use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_runner::nemesis::{Health, Injected};
 use gamekeeper_workload::{LostConnection, Outstanding, PingingSession, ProtocolError};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// One fact, with its time and the process that it concerns.
@@ -266,6 +266,8 @@ pub enum Fact<'a> {
     WroteAfterDivergence {
         has_committed: bool,
     },
+    /// An empty server has replaced a voter whose process kept running.
+    TwinEnded(&'a TwinOutcome),
 
     // About the run: its phases.
     Tick(&'a Tick),
@@ -417,7 +419,10 @@ pub type ClusterHealth = BTreeMap<u16, Health>;
 pub struct Tick {
     pub machines: ClusterHealth,
     pub retransmissions: Vec<Retransmission>,
+    /// Every lookup is slow or fails.
     pub has_name_outage: bool,
+    /// Each server that gets a stale answer or none for a name, with that name.
+    pub lagging_names: Vec<(ServerId, String)>,
     /// The operator is in the middle of an action.
     pub is_operator_busy: bool,
     /// The connections that clients have lost since the last tick.
@@ -464,4 +469,26 @@ pub struct Comparison<'a> {
     /// How long the server had to notice a difference, and whether it logged one in that time.
     pub waited_ms: u64,
     pub has_logged_mismatch: bool,
+}
+
+/// The end of the phase in which two processes have one server id.
+pub struct TwinOutcome {
+    /// The time from which every host resolves the names alike.
+    pub agreed_ns: u64,
+    /// The running processes that the names resolve to.
+    pub named: Vec<TwinProcess>,
+    /// The process that has lost its name.
+    pub old: TwinProcess,
+    /// The acknowledged znodes that the final tree lacks. `None` if it was not read.
+    pub missing: Option<Vec<String>>,
+}
+
+pub struct TwinProcess {
+    pub ip: IpAddr,
+    pub status: String,
+    pub serves: bool,
+    /// The process serves in the role that the operator desires.
+    pub has_joined: bool,
+    /// How often it has chosen a leader since the hosts agree.
+    pub elections: u64,
 }

@@ -58,6 +58,8 @@ pub struct Reported {
     pub role: Option<Role>,
     /// The last leader that the process chose.
     pub chosen: Option<ServerId>,
+    /// How often it has chosen one.
+    pub elections: u64,
     /// When the process last ceased to be a leader, established or not.
     pub led_ns: Option<u64>,
     /// The last applied transaction, and the digest after it if it is known.

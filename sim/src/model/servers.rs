@@ -204,6 +204,7 @@ impl ServerModel {
                 reported.role = Some(role);
                 if let Role::Electing { leader } = role {
                     reported.chosen = Some(leader);
+                    reported.elections += 1;
                 }
                 if role.serves() {
                     self.halted = None;

@@ -29,6 +29,7 @@ mod sim_machine;
 mod sockets;
 mod stream;
 mod trigger_events;
+mod twin;
 
 pub use evaluate::{explain_history, properties};
 pub use execute::{run, unrecorded_run};

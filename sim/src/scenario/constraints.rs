@@ -7,6 +7,7 @@
 use super::conditions::{Delays, meets_conditions};
 use super::feature::Feature;
 use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, is_in_range};
+use super::operator::Divergence;
 use super::types::{Kind, Scenario, Sizes, Timing, Workload};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_reports::rundir::Cluster;
@@ -403,8 +404,12 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
     }
     let operator = &scenario.settings.operator;
     if operator.full_disk_ms > 0 && operator.has_final_operation() {
-        let what = "must be 0 with `recover` or `divergence`, which need free space";
+        let what = "must be 0 with `recover`, `divergence` or `twin`, which need free space";
         wrong("operator.full_disk_ms", what.into());
+    }
+    if operator.twin && operator.divergence != Divergence::None {
+        let what = "cannot be combined with `divergence`, because both end the run";
+        wrong("operator.twin", what.into());
     }
     let election_ms = election_ms_max(timing);
     if election_ms > ELECTION_MS_MAX {

@@ -28,6 +28,10 @@ pub struct Operator {
     pub recover: bool,
     #[serde(default)]
     pub divergence: Divergence,
+    /// After the final reads, an empty server takes over a voter's name and id while the old process
+    /// keeps running.
+    #[serde(default)]
+    pub twin: bool,
     /// If this is not 0, one disk fills up after the faults, and the operator never adds space. The
     /// clients then continue for this long.
     #[serde(default)]
@@ -202,7 +206,7 @@ impl Action {
 impl Operator {
     /// True if the run ends with an operation for which every disk needs free space.
     pub(super) fn has_final_operation(&self) -> bool {
-        self.recover || self.divergence != Divergence::None
+        self.recover || self.twin || self.divergence != Divergence::None
     }
 }
 
@@ -219,6 +223,7 @@ impl fmt::Display for Operator {
         if self.divergence != Divergence::None {
             actions.push(format!("{} at the end", self.divergence.kind()));
         }
+        actions.extend(self.twin.then(|| "twin at the end".into()));
         actions.extend((self.full_disk_ms > 0).then(|| "leave-disk-full at the end".into()));
         if actions.is_empty() {
             return Ok(());

@@ -21,6 +21,8 @@ const READ_ONLY_ROLLOUT_PERMILLE: u64 = 600;
 /// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
 /// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
+/// The share of the plans without a divergence that end with a twin.
+const TWIN_PERMILLE: u64 = 500;
 /// Maximum number of machines in a generated scenario.
 const MACHINES_MAX: u16 = 8;
 
@@ -36,6 +38,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
         previous_release: Vec::new(),
         recover: false,
         divergence: Divergence::None,
+        twin: false,
         full_disk_ms: 0,
         plan: Vec::new(),
     }
@@ -86,9 +89,13 @@ fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if !is_set("operator.recover") && operator.full_disk_ms == 0 {
         operator.recover = fork(scenario.seed, "recover").chance(250);
     }
-    if !is_set("operator.divergence") && operator.full_disk_ms == 0 {
+    if !is_set("operator.divergence") && operator.full_disk_ms == 0 && !operator.twin {
         let kinds = [Divergence::None, Divergence::Rollback, Divergence::Clone];
         operator.divergence = kinds[fork(scenario.seed, "diverge").weighted(&[4, 1, 1])];
+    }
+    if !is_set("operator.twin") && operator.full_disk_ms == 0 {
+        operator.twin = operator.divergence == Divergence::None
+            && fork(scenario.seed, "has twin").chance(TWIN_PERMILLE);
     }
     let mut at_ms = rng.log_range(1, 8_000);
     // An import takes place at bootstrap, and must not be interrupted.

@@ -914,9 +914,10 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
         }
         Feature::NameOutage => {
             let hangs = rng.chance(500);
+            let succeeds = rng.chance(400);
             let soon_ms = rng.log_range(1, faults_ms / 8);
             vec![
-                planned(start_ms, faults_ms, Fault::NameOutage { hangs }),
+                planned(start_ms, faults_ms, Fault::NameOutage { hangs, succeeds }),
                 lose_leader(rng, start_ms + soon_ms),
             ]
         }

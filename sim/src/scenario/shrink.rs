@@ -20,6 +20,7 @@ pub(crate) fn shrink_settings(shrinker: &mut Shrinker<'_, impl System<Settings =
     }
     shrinker.try_with(|s| s.settings.operator.recover = false);
     shrinker.try_with(|s| s.settings.operator.divergence = Divergence::None);
+    shrinker.try_with(|s| s.settings.operator.twin = false);
     shrinker.try_with(|s| s.settings.operator.full_disk_ms = 0);
     shrinker.try_with(|s| s.settings.operator.previous_release.clear());
     // A server cannot be dropped while this list names it.

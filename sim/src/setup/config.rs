@@ -259,6 +259,12 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     config
 }
 
+/// The longest time for which a host misses that a name has moved: between a tick and twice `syncLimit`.
+pub fn name_lag_ms_max(scenario: &Scenario) -> u64 {
+    let timing = &scenario.settings.timing;
+    fork(scenario.seed, "name lag").range(1, 2 * timing.sync_limit) * timing.tick_ms
+}
+
 /// One client of a run.
 #[derive(Clone, Debug)]
 pub struct ClientSetup {

@@ -98,7 +98,7 @@ pub enum Exemption {
     Importing,
     /// The server's new host name is missing from some files, or its own file is wrong.
     Misconfigured,
-    /// During a DNS outage, a server cannot dial a peer that it has never reached.
+    /// While DNS is slow, stale or down, a server cannot dial a peer that it has never reached by that name.
     NameOutage,
     /// The server's release does not support the feature level.
     ReleaseTooOld,

@@ -33,8 +33,8 @@ pub enum Condition {
     DiskFull(u16),
     /// The server's disk completes no operations.
     DiskStuck(u16),
-    /// No host name resolves. If the field is true, each lookup fails only after a timeout.
-    NameOutage(bool),
+    /// No host name resolves promptly. See [`Fault::NameOutage`](crate::plan::Fault::NameOutage).
+    NameOutage { hangs: bool, succeeds: bool },
     /// A crash point is *armed*: the server stops when it reaches the point, and the nemesis then
     /// kills it.
     Armed(u16, CrashPoint),

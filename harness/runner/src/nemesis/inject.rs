@@ -180,8 +180,12 @@ impl Nemesis {
                 }
                 self.server_mut(server).is_terminating = true;
             }
-            Fault::NameOutage { hangs } => {
-                self.begin_until(end_ns, &[Condition::NameOutage(*hangs)], injector);
+            &Fault::NameOutage { hangs, succeeds } => {
+                self.begin_until(
+                    end_ns,
+                    &[Condition::NameOutage { hangs, succeeds }],
+                    injector,
+                );
             }
             Fault::KillAll { mode } => {
                 let mut up = self.up();
@@ -410,6 +414,9 @@ impl Nemesis {
                 let what =
                     format!("{permille} in 1000 TCP writes from and to it arrive in two parts");
                 (self.resolve(*target), what)
+            }
+            Fault::NameOutage { succeeds: true, .. } => {
+                (1, "every lookup of a host name is slow".into())
             }
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             Fault::Kill { .. }

@@ -74,7 +74,7 @@ impl Nemesis {
             | Condition::Paused(id)
             | Condition::DiskFull(id)
             | Condition::DiskStuck(id) => id == server,
-            Condition::NameOutage(_) => true,
+            Condition::NameOutage { .. } => true,
             Condition::Partitioned(..) | Condition::ClientPaused(_) | Condition::Armed(..) => false,
         };
         !self.tracked[&server].down

@@ -328,7 +328,7 @@ impl Nemesis {
     pub fn has_name_outage(&self) -> bool {
         self.conditions
             .keys()
-            .any(|condition| matches!(condition, Condition::NameOutage(_)))
+            .any(|condition| matches!(condition, Condition::NameOutage { .. }))
     }
 
     pub fn cluster_health(&self) -> BTreeMap<u16, Health> {
@@ -371,7 +371,7 @@ impl Nemesis {
                 Condition::Partitioned(..)
                 | Condition::Refusing(_)
                 | Condition::ClientPaused(_)
-                | Condition::NameOutage(_)
+                | Condition::NameOutage { .. }
                 | Condition::Armed(..) => {}
             }
         }

@@ -5,7 +5,7 @@ use crate::plan::{CrashPoint, DiskOperation, Fault, KillMode, PlannedFault};
 use crate::scenario::DRIFT_PPM_MAX;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Injection, TraceKind};
-use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
+use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, Lookups, World};
 use std::collections::BTreeMap;
 
 /// The probability of a bit flip in each chunk on a corrupting link, in thousandths.
@@ -195,8 +195,14 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             }
             (Condition::DiskFull(server), false) => self.disk(server).set_space(None),
             (Condition::DiskStuck(server), on) => self.disk(server).set_stuck(on),
-            (Condition::NameOutage(hangs), on) => {
-                world.set_name_outage(on.then_some(if hangs { RESOLVER_TIMEOUT_MS } else { 1 }));
+            (Condition::NameOutage { hangs, succeeds }, on) => {
+                world.set_lookups(match (on, succeeds, hangs) {
+                    (false, ..) => Lookups::Prompt,
+                    (true, true, true) => Lookups::Slow(RESOLVER_TIMEOUT_MS),
+                    (true, true, false) => Lookups::Slow(1_000),
+                    (true, false, true) => Lookups::Failing(RESOLVER_TIMEOUT_MS),
+                    (true, false, false) => Lookups::Failing(1),
+                });
             }
             (Condition::Armed(server, point), on) => {
                 self.server_faults.arm(server, on.then_some(point));

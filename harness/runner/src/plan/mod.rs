@@ -311,11 +311,14 @@ pub enum Fault {
     },
     /// Sends SIGTERM to a server, and restarts it after it has exited.
     Terminate { target: Target },
-    /// No host name resolves.
+    /// No host name resolves promptly.
     NameOutage {
         /// Each attempt fails only after a timeout.
         #[serde(default)]
         hangs: bool,
+        /// Attempts succeed instead: after up to a second or, with `hangs`, up to that timeout.
+        #[serde(default)]
+        succeeds: bool,
     },
     /// Kills all servers at the same time and restarts them.
     KillAll {

@@ -27,8 +27,8 @@ pub enum CorruptionPattern {
     Unreadable,
 }
 
-/// A copy of a whole directory (row D16).
-#[derive(Clone, PartialEq, Eq)]
+/// A copy of a whole directory (row D16). The default is an empty one.
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct DiskImage(Store);
 
 impl fmt::Debug for DiskImage {

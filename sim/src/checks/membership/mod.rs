@@ -16,3 +16,4 @@ mod removed_server;
 mod rewrite_is_recorded;
 mod rollout_keeps_quorum;
 mod single_ensemble;
+mod twin_is_replaced;

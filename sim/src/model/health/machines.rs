@@ -43,6 +43,19 @@ impl Machines {
         if tick.has_name_outage {
             self.add_unresolved(servers, deployment, exemptions);
         }
+        for (server, name) in &tick.lagging_names {
+            let named = deployment.hosts.iter().find(|(_, host)| *host == name);
+            if let Some((other, _)) = named.filter(|(other, _)| *other != server) {
+                exemptions.grant(Exemption::NameOutage);
+                for (from, to) in [(server, other), (other, server)] {
+                    let health = self
+                        .now
+                        .get_mut(&from.0)
+                        .expect("every server has a machine");
+                    health.links.insert((to.0, LinkFault::Unresolved));
+                }
+            }
+        }
         for (id, health) in &mut self.now {
             let is_too_old = deployment.releases.is_too_old(ServerId(*id));
             let is_exiting = servers[ServerId(*id)].process.is_exiting;

@@ -16,6 +16,7 @@ use super::hosts::{ClientMain, ClientResults, WorldBuilder};
 use super::operator::{Controls, Operator};
 use super::stream::Stream;
 use super::trigger_events::TriggerEvents;
+use super::twin;
 use crate::model::observation::{Fact, Retransmission, Route, Tick};
 use crate::model::retention::find_unpurged;
 use crate::scenario::{
@@ -69,7 +70,7 @@ pub(super) struct Conductor {
     may_wait: bool,
     /// The server for which the plan is waiting.
     awaited: Option<ServerId>,
-    divergence: DivergencePhase,
+    builder: WorldBuilder,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
     /// False once the operator has abandoned the ensemble, or a storage incident has begun.
@@ -127,7 +128,7 @@ impl Conductor {
             waits: builder.waits.clone(),
             may_wait: scenario.settings.faults_wait,
             awaited: None,
-            divergence: DivergencePhase::new(builder.clone(), &servers),
+            builder: builder.clone(),
             nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
@@ -200,13 +201,19 @@ impl Conductor {
         if self.scenario.settings.operator.recover && !self.has_failed() {
             self.lose_majority(&survivors).await;
         }
-        if self.scenario.settings.operator.divergence != Divergence::None
+        let settings = &self.scenario.settings.operator;
+        if (settings.twin || settings.divergence != Divergence::None)
             && !self.has_failed()
             && let Some((writer, path)) = self.writer.take()
         {
             self.world.crash(writer);
             self.stream.report(Fact::HistoryClosed);
-            self.divergence.run(&path).await;
+            if settings.twin {
+                twin::run(&self.builder, &self.servers, &path).await;
+            } else {
+                let mut phase = DivergencePhase::new(self.builder.clone(), &self.servers);
+                phase.run(&path).await;
+            }
         }
     }
 
@@ -418,11 +425,22 @@ impl Conductor {
         retransmissions
     }
 
+    fn lagging_names(&self) -> Vec<(ServerId, String)> {
+        let mut lagging = Vec::new();
+        for (server, host) in (1..).map(ServerId).zip(&self.servers) {
+            for name in self.world.lagging_names(*host) {
+                lagging.push((server, name));
+            }
+        }
+        lagging
+    }
+
     fn tick(&self, retransmissions: Vec<Retransmission>) {
         self.stream.report(Fact::Tick(&Tick {
             machines: self.nemesis.cluster_health(),
             retransmissions,
             has_name_outage: self.nemesis.has_name_outage(),
+            lagging_names: self.lagging_names(),
             is_operator_busy: self.operator.is_busy(),
             lost: self.recorder.take_lost_connections(),
             outstanding: self.recorder.outstanding(),

@@ -12,6 +12,7 @@ use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
 use crate::run::hosts::{Machine, WorldBuilder};
 use crate::run::stream::Stream;
+use crate::setup::config::name_lag_ms_max;
 use crate::setup::deployment::Deployment;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_world::HostId;
@@ -52,7 +53,10 @@ impl RestoredCopy {
         serial: u16,
     ) -> RestoredCopy {
         let copy = RestoredCopy::start_servers(original, [(server, disk)].into_iter(), serial);
-        original.world.set_alias(name, Some(copy.hosts[0]));
+        let lag_ms_max = name_lag_ms_max(&original.scenario);
+        original
+            .world
+            .move_alias(name, Some(copy.hosts[0]), lag_ms_max);
         copy
     }
 

@@ -16,6 +16,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
 use crate::scenario::{Action, PlannedAction, election_ms_max};
+use crate::setup::config::name_lag_ms_max;
 use crate::setup::deployment::{Deployment, Line, Replacement, Roster, ServerFile};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use crate::setup::reconfig::Change;
@@ -551,9 +552,10 @@ impl Operator {
         self.serial += 1;
         let name = format!("zk{server}-{}", self.serial);
         let world = &self.builder.world;
-        world.set_alias(&name, Some(self.host(server)));
+        let lag_ms_max = name_lag_ms_max(&self.builder.scenario);
+        world.move_alias(&name, Some(self.host(server)), lag_ms_max);
         let old = self.model().deployment().hosts[&server].clone();
-        world.set_alias(&old, None);
+        world.move_alias(&old, None, lag_ms_max);
         self.deploy(|deployment| _ = deployment.hosts.insert(server, name));
     }
 
