@@ -173,6 +173,36 @@ def dns(ensemble, hangs):
         assert_progress(start_writers(followers))
 
 
+def replaced_pod_failover(ensemble):
+    """A follower is replaced while it runs on, and DNS is late. The observer's machine runs the replacement."""
+    *voters, new = ensemble.servers
+    leader, (other, old) = ensemble.wait_for_leader(voters)
+    new.kill()
+    shutil.rmtree(new.data / "gamekeeper")
+    shutil.copy(old.data / "myid", new.data)
+    hosts = pathlib.Path("hosts")
+    names = hosts.read_text()
+    old_record = f"10.1.0.{old.id} {old.name}\n"
+    moved = names.replace(old_record, f"10.1.0.{new.id} {old.name}\n")
+    hosts.write_text(names.replace(old_record, ""))
+
+    # As in a pod, the server's own name resolves to its machine before DNS has the record.
+    (new.directory / "hosts").write_text(moved)
+    new.start(["sh", "-c", 'mount --bind hosts /etc/hosts && exec "$@"', "sh"])
+    for peer in (leader, other):
+        peer.wait_until_logged(f"rejected a second process with server id {old.id}")
+    hosts.write_text(moved)
+    wait_for(lambda: new.mode() == "follower", "the admission of the replacement")
+    wait_for(lambda: old.mode() is None, "the old process to stop serving")
+
+    other.kill()
+    other.start()
+    leader, followers = ensemble.wait_for_leader([leader, other, new])
+    leader.kill()
+    ensemble.wait_for_leader(followers)
+    assert_progress(start_writers(followers))
+
+
 def cloned_machine(ensemble):
     """A clone of server 1 starts only once the name is its own. The observer's machine runs the clone."""
     original, *others, clone = ensemble.servers
@@ -365,6 +395,7 @@ CASES = {
     "failover-fsync": (lambda ensemble: failover(ensemble, fsync=0.2), {}),
     "dns:fails": (lambda ensemble: dns(ensemble, hangs=False), {}),
     "dns:hangs": (lambda ensemble: dns(ensemble, hangs=True), {}),
+    "replaced-pod-failover": (replaced_pod_failover, {"observers": 1}),
     "clone:voter": (cloned_machine, {"observers": 1}),
     "clone:sole-voter": (cloned_machine, {"voters": 1, "observers": 1}),
     "filtered-ipv6": (filtered_ipv6, {}),

@@ -94,6 +94,8 @@ pub enum Probe {
     LeaderStalled,
     #[strum(to_string = "the leader was removed")]
     LeaderRemoved,
+    #[strum(to_string = "the leader's name resolves to another process")]
+    LeaderReplaced,
     #[strum(to_string = "leader timed out")]
     LeaderTimedOut,
     #[strum(to_string = "lost the leader")]

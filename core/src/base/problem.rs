@@ -2,11 +2,61 @@
 
 use super::members::{Roles, id_list};
 use super::{FeatureLevel, ServerId, Zxid};
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
 use thiserror::Error;
 
-const DUPLICATE_REMEDY: &str = "Its directory may be the last copy of its data. If the ensemble needs that data, keep \
-    its id, and put its address into that server.N line in every zoo.cfg. Otherwise save the data with `gamekeeper \
-    export`, and give the process its own myid and an empty data directory";
+const DUPLICATE_REMEDY: &str = "The directory of the process that you stop may be the last copy of its data. If the \
+    ensemble needs that data, put the address of that process into its server.N line in every zoo.cfg instead. \
+    Otherwise save the data with `gamekeeper export`, and give the process its own myid and an empty data directory";
+
+/// Two running processes with one server id, as a third server sees them.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct DuplicateProcess {
+    pub server: ServerId,
+    /// The address from which the rejected process has connected.
+    pub rejected: IpAddr,
+    /// The address at which the other process last responded.
+    pub trusted: Option<IpAddr>,
+    /// The name that was last resolved successfully during this dispute, and its addresses.
+    pub answer: Option<(Arc<str>, Vec<IpAddr>)>,
+}
+
+impl fmt::Display for DuplicateProcess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DuplicateProcess {
+            server, rejected, ..
+        } = self;
+        write!(
+            f,
+            "rejected a second process with server id {server}, which connects from {rejected}"
+        )?;
+        if let Some(trusted) = self.trusted {
+            write!(f, ": another process has responded at {trusted}")?;
+        }
+        let Some((name, addresses)) = &self.answer else {
+            return write!(
+                f,
+                ". This server resolves the name again every few ticks. Stop neither process until it reports an answer"
+            );
+        };
+        let texts: Vec<String> = addresses.iter().map(IpAddr::to_string).collect();
+        write!(f, ". {name} last resolved to {}. ", texts.join(" and "))?;
+        match self.trusted.filter(|trusted| !addresses.contains(trusted)) {
+            Some(trusted) => write!(
+                f,
+                "This server switches once it reaches a peer there. If that record is right, stop the \
+                 process at {trusted}"
+            ),
+            None if addresses.contains(rejected) => write!(
+                f,
+                "Make the name resolve to one process only, and then stop the other"
+            ),
+            None => write!(f, "If that record is right, stop the process at {rejected}"),
+        }
+    }
+}
 
 /// A persistent problem. The log, `/readyz`, the metrics and `gamekeeper status` all report it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -145,14 +195,11 @@ pub enum Problem {
          both histories with `gamekeeper export`, and then move the unwanted directories away"
     )]
     Contradicted(ServerId),
+    #[error("{0}. {DUPLICATE_REMEDY}")]
+    DuplicatePeer(Box<DuplicateProcess>),
     #[error(
-        "rejected a second process with server id {0}: another process responds at the configured address. Stop the \
-         second process. {DUPLICATE_REMEDY}"
-    )]
-    DuplicatePeer(ServerId),
-    #[error(
-        "servers {} reject this process because another one with the same server id responds at the configured \
-         address. Stop this process. {DUPLICATE_REMEDY}",
+        "servers {} reject this process because they reach another one with the same server id at its configured \
+         address. Their warnings give both IP addresses, and say which process to stop. {DUPLICATE_REMEDY}",
         id_list(.0)
     )]
     Duplicate(Vec<ServerId>),

@@ -28,7 +28,7 @@ use proposal_cache::ProposalCache;
 use snapshot_schedule::SnapshotSchedule;
 use std::collections::VecDeque;
 use std::mem::{replace, take};
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 /// Why replication cannot continue. The server must stop.
 #[derive(Debug, thiserror::Error)]
@@ -200,7 +200,7 @@ impl Replication {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        source: Option<IpAddr>,
+        remote: SocketAddr,
         out: &mut Outbox,
     ) {
         if self.zab.is_none() {
@@ -212,9 +212,18 @@ impl Replication {
                 link,
                 peer,
                 kind,
-                source,
+                remote,
             },
         );
+    }
+
+    pub fn resolved(&mut self, now: Now, link: LinkId, peer: ServerId, addresses: Vec<SocketAddr>) {
+        let input = ZabInput::Resolved {
+            link,
+            peer,
+            addresses,
+        };
+        self.step(now, input);
     }
 
     pub fn link_message(&mut self, now: Now, link: LinkId, message: &Bytes, out: &mut Outbox) {

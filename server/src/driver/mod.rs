@@ -440,7 +440,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 link,
                 peer,
                 kind,
-                source,
+                remote,
                 write,
                 control,
                 cipher,
@@ -465,7 +465,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     link,
                     peer,
                     kind,
-                    source,
+                    remote,
                 };
                 self.step(now, input);
             }
@@ -478,6 +478,18 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 if self.dialling.remove(&link).is_some() || known {
                     self.step(now, Input::LinkDown { link });
                 }
+            }
+            LinkEvent::Resolved {
+                link,
+                peer,
+                addresses,
+            } => {
+                let input = Input::Resolved {
+                    link,
+                    peer,
+                    addresses,
+                };
+                self.step(now, input);
             }
             LinkEvent::PortMoved { line } => {
                 let moved = self.port_move.take_if(|port_move| {

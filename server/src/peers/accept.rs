@@ -71,7 +71,7 @@ pub(crate) async fn handle_link<R: Runtime>(
         peer,
         kind: hello.kind,
         cipher: keys.send,
-        source: Some(addr.ip().to_canonical()),
+        remote: addr,
         write,
         control: Some(control),
     };

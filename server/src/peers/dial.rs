@@ -57,12 +57,14 @@ pub(crate) async fn within<R: Runtime, T>(
 }
 
 /// Handles a dialled link: connects, exchanges hellos, then reads messages until the link ends.
+/// `name` is resolved only if `resolved` is empty.
 pub(crate) async fn dial<R: Runtime>(
     shared: Arc<Shared<R>>,
     permit: ReadPermit,
     link: LinkId,
     hello: Hello,
     name: Arc<str>,
+    mut resolved: Vec<SocketAddr>,
 ) {
     let peer = hello.to;
     let refresh = || {
@@ -71,8 +73,23 @@ pub(crate) async fn dial<R: Runtime>(
     };
     let runtime = &shared.runtime;
     let known = &shared.known_addresses;
-    let connecting = connect(runtime, &shared.config, known, hello, &name, refresh);
-    let Established { read, write, keys } = match race(permit.closed(), connecting).await {
+    let config = &shared.config;
+    let connecting = async {
+        if resolved.is_empty() {
+            return connect(runtime, config, known, hello, &name, refresh).await;
+        }
+        let halves = connect_to_any(runtime, config, hello, &name, &mut resolved).await?;
+        if !known.get(peer, &name).contains(&halves.remote) {
+            known.set(peer, &name, resolved);
+        }
+        Ok(halves)
+    };
+    let Established {
+        read,
+        write,
+        keys,
+        remote,
+    } = match race(permit.closed(), connecting).await {
         Either::First(()) => return,
         Either::Second(Ok(halves)) => halves,
         Either::Second(Err((addr, error))) => {
@@ -86,7 +103,7 @@ pub(crate) async fn dial<R: Runtime>(
         link,
         peer,
         kind: hello.kind,
-        source: None,
+        remote,
         write,
         control: None,
         cipher: keys.send,
@@ -116,6 +133,25 @@ async fn look_up<R: Runtime>(
     }
 }
 
+/// Looks up `name` for the state machine. The cache is not changed, because an address in the answer
+/// may be that of a rejected process, which a later dial must not reach without DNS.
+pub(crate) async fn resolve<R: Runtime>(
+    shared: Arc<Shared<R>>,
+    link: LinkId,
+    peer: ServerId,
+    name: Arc<str>,
+) {
+    let lookup = look_up(&shared.runtime, &shared.config, &name);
+    if let Either::First(result) = race(lookup, shared.events.closed()).await {
+        let resolved = LinkEvent::Resolved {
+            link,
+            peer,
+            addresses: result.unwrap_or_default(),
+        };
+        let _ = shared.events.send(resolved).await;
+    }
+}
+
 /// Updates the cached addresses of a peer if its name no longer resolves to them. Without
 /// this, slow DNS would make every dial use a cached address, at which a server of another
 /// deployment may be listening by now.
@@ -136,6 +172,7 @@ pub(crate) struct Established<R: Runtime> {
     pub read: R::Read,
     pub write: R::Write,
     pub keys: LinkKeys,
+    pub remote: SocketAddr,
 }
 
 /// Connects to one of the addresses of `name`. If the name does not resolve promptly, its cached
@@ -194,7 +231,7 @@ async fn connect_to_any<R: Runtime>(
     );
     while !left.is_empty() {
         let (addr, connected) = race_connections(runtime, config, &left).await;
-        let link = async { handshake(runtime, config, hello, name, connected?).await };
+        let link = async { handshake(runtime, config, hello, name, addr, connected?).await };
         match link.await {
             Ok(halves) => {
                 addrs.sort_by_key(|other| *other != addr);
@@ -244,11 +281,17 @@ async fn handshake<R: Runtime>(
     config: &HostConfig,
     hello: Hello,
     name: &Arc<str>,
+    remote: SocketAddr,
     (mut read, mut write): (R::Read, R::Write),
 ) -> Result<Established<R>, LinkError> {
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let auth = config.peer_auth.as_ref();
     let handshake = auth::dial(&mut read, &mut write, hello, auth, runtime.now());
     let keys = within(runtime, config.hello_ms_max, handshake).await?;
-    Ok(Established { read, write, keys })
+    Ok(Established {
+        read,
+        write,
+        keys,
+        remote,
+    })
 }

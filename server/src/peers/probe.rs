@@ -33,6 +33,7 @@ pub async fn probe<R: Runtime>(
         read,
         write: _write,
         keys,
+        ..
     } = connected.map_err(|(_, error)| error.to_string())?;
     let status = read_status::<R>(config, read, keys);
     let status = within(runtime, config.hello_ms_max, status).await;

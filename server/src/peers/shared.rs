@@ -12,7 +12,7 @@ use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::Runtime;
 use std::convert::Infallible;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc;
@@ -24,8 +24,7 @@ pub(crate) enum LinkEvent<W> {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        /// The source address of an accepted link.
-        source: Option<IpAddr>,
+        remote: SocketAddr,
         write: W,
         control: Option<ReadControl>,
         /// Encrypts outgoing frames, if the link is authenticated by password.
@@ -36,6 +35,12 @@ pub(crate) enum LinkEvent<W> {
     Frames { link: LinkId, frames: Bytes },
     /// Reading from a link has ended, or it could not be dialled.
     Gone { link: LinkId },
+    /// See [`Input::Resolved`](gamekeeper_core::base::Input::Resolved).
+    Resolved {
+        link: LinkId,
+        peer: ServerId,
+        addresses: Vec<SocketAddr>,
+    },
     /// After a reconfiguration, one of the ports now listens at the address in this `server.N`
     /// line. The client port also reports here, because no client can fill this channel.
     PortMoved { line: Member },

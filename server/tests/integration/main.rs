@@ -4,4 +4,5 @@ mod clients;
 mod common;
 mod free_addr;
 mod links;
+mod names;
 mod tls;

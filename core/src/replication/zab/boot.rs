@@ -213,17 +213,23 @@ impl Boot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::problem::Problem;
+    use crate::base::problem::{DuplicateProcess, Problem};
 
     #[test]
     fn advice_to_give_up_a_directory_follows_a_warning_of_the_last_copy() {
         let id = ServerId(1);
+        let duplicate = DuplicateProcess {
+            server: id,
+            rejected: [10, 0, 0, 9].into(),
+            trusted: None,
+            answer: None,
+        };
         for text in [
             Problem::OtherEnsemble(vec![id]).to_string(),
             Problem::SoleVoterWaits([(id, false)].into_iter().collect()).to_string(),
             Problem::Claimed.to_string(),
             Problem::Contradicted(id).to_string(),
-            Problem::DuplicatePeer(id).to_string(),
+            Problem::DuplicatePeer(duplicate.into()).to_string(),
             Problem::Duplicate(vec![id]).to_string(),
             BootError::OtherServer(id).to_string(),
             BootError::Retired.to_string(),

@@ -7,7 +7,7 @@ use crate::committed_log::Update;
 use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
 use bytes::Bytes;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ZabInput {
@@ -17,8 +17,14 @@ pub enum ZabInput {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        /// The remote address of an accepted link.
-        source: Option<IpAddr>,
+        /// The address of the other end.
+        remote: SocketAddr,
+    },
+    /// See [`Input::Resolved`](crate::base::Input::Resolved).
+    Resolved {
+        link: LinkId,
+        peer: ServerId,
+        addresses: Vec<SocketAddr>,
     },
     /// A part of a message has arrived.
     LinkActive {

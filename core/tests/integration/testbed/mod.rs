@@ -518,6 +518,7 @@ impl Cluster {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
                 Output::ClientPause { .. }
+                | Output::Resolve { .. }
                 | Output::PeerAddresses(_)
                 | Output::OpenClientPort
                 | Output::Listen(_) => {}
@@ -570,7 +571,7 @@ impl Cluster {
         self.links.insert((to, other), (from, link));
         for (at, link, peer) in [(from, link, to), (to, other, from)] {
             let up = Input::LinkUp {
-                source: None,
+                remote: ([10, 0, 0, 1], 2888).into(),
                 link,
                 peer,
                 kind,

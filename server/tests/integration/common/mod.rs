@@ -153,6 +153,7 @@ impl ScriptedMachine {
             to,
             kind,
             address,
+            resolved: Vec::new(),
         });
     }
 
@@ -262,6 +263,7 @@ impl Machine for ScriptedMachine {
             | Input::FileRewritten(_)
             | Input::LinkActive { .. }
             | Input::AdminRejected { .. }
+            | Input::Resolved { .. }
             | Input::RaiseLevel(_)
             | Input::TransferLeadership(_)
             | Input::ResetServerStats
@@ -371,7 +373,7 @@ impl Server {
 
     /// Starts a server. It crashes before the first output for which `crash_at` is true.
     pub async fn start_on(
-        runtime: TokioRuntime,
+        runtime: impl Runtime,
         config: HostConfig,
         peers: &[(u16, SocketAddr)],
         crash_at: Option<fn(&Output) -> bool>,

@@ -343,7 +343,7 @@ impl Script {
             link: link_to(peer),
             peer: ServerId(peer),
             kind: LinkKind::Learner,
-            source: None,
+            remote: ([10, 0, 0, 1], 2888).into(),
         };
         self.step(id, up, &[]);
     }

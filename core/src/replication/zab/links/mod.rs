@@ -14,18 +14,21 @@
 //! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
 pub mod exclusion;
+mod recheck;
 
 use super::config::ZabConfig;
 use super::io::ZabOutput;
 use super::messages::message::{LearnerInfo, Message};
 use super::messages::status::Status;
+use crate::base::problem::DuplicateProcess;
 use crate::base::{
     Addresses, EnsembleId, Inventory, LinkId, LinkKind, Mono, Output, Owner, ProcessId, ServerId,
 };
 use crate::members::join_host;
 use exclusion::Removals;
+use recheck::Recheck;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// How many duplicate processes are remembered.
@@ -52,8 +55,8 @@ struct Link {
     kind: LinkKind,
     /// Orders the links by when they were dialled or accepted.
     serial: u64,
-    is_up: bool,
-    source: Option<IpAddr>,
+    /// The address of the other end, once the link is up.
+    remote: Option<SocketAddr>,
     opened_at: Mono,
     last_contact: Mono,
     trust: Trust,
@@ -62,6 +65,22 @@ struct Link {
     rejects: bool,
     /// The first message of a learner that no leader has accepted yet.
     waiting: Option<LearnerInfo>,
+    /// The process at the other end of a learner link.
+    learner_peer: Option<ProcessId>,
+}
+
+impl Link {
+    fn is_up(&self) -> bool {
+        self.remote.is_some()
+    }
+
+    fn ip(&self) -> Option<IpAddr> {
+        self.remote.as_ref().map(ip_of)
+    }
+}
+
+fn ip_of(address: &SocketAddr) -> IpAddr {
+    address.ip().to_canonical()
 }
 
 /// How this server dials one peer.
@@ -87,6 +106,14 @@ struct Dialler {
     /// True if the process that last responded at a configured address belongs to an ensemble, and
     /// every dial since has returned a status.
     has_data: bool,
+    /// The address at which `listed` responded.
+    listed_at: Option<IpAddr>,
+    /// An election link to the addresses of a fresh answer that lacks the address of `link`. It
+    /// replaces `link` once a peer responds, so a wrong record ends no link that works.
+    challenger: Option<(LinkId, Arc<str>)>,
+    recheck: Recheck,
+    /// How many learner links to the peer have ended before it accepted them, since a leader last did.
+    learner_failures: usize,
 }
 
 /// A learner whose first message has been held back.
@@ -183,7 +210,7 @@ impl Links {
         inventory.add("links", Owner::Link, links.keys());
         let dialled = diallers
             .values()
-            .filter_map(|dialler| dialler.link.as_ref());
+            .flat_map(|dialler| dialler.link.iter().chain(&dialler.challenger));
         inventory.add("diallers", Owner::Link, dialled.map(|(link, _)| link));
         inventory.add("peers", Owner::Peer, peers.keys());
         let excluding = excluded_by.iter().map(|status| &status.replica.server);
@@ -247,11 +274,27 @@ impl Links {
         self.diallers.values().all(|dialler| dialler.was_tried)
     }
 
-    /// The servers for which a duplicate process is connected.
-    pub fn duplicated(&self) -> impl Iterator<Item = ServerId> {
+    /// The duplicate processes that are connected.
+    pub fn duplicates(&self) -> BTreeSet<DuplicateProcess> {
+        let describe = |link: &Link| {
+            let dialler = self.diallers.get(&link.peer);
+            let answer = dialler.and_then(|dialler| dialler.recheck.latest());
+            Some(DuplicateProcess {
+                server: link.peer,
+                rejected: link.ip()?,
+                trusted: dialler.and_then(|dialler| dialler.listed_at),
+                answer: answer.map(|answer| {
+                    // Name servers rotate their answers, which must not look like a new problem.
+                    let ips: BTreeSet<IpAddr> = answer.addresses.iter().map(ip_of).collect();
+                    (answer.name.clone(), ips.into_iter().collect())
+                }),
+            })
+        };
         self.links
             .values()
-            .filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
+            .filter(|link| link.trust == Trust::Duplicate)
+            .filter_map(describe)
+            .collect()
     }
 
     /// The servers that consider this process a duplicate.
@@ -315,7 +358,7 @@ impl Links {
         id: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        source: Option<IpAddr>,
+        remote: SocketAddr,
         now: Mono,
     ) -> bool {
         if !id.is_dialled() {
@@ -324,8 +367,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&id) else {
             return false;
         };
-        link.is_up = true;
-        link.source = source;
+        link.remote = Some(remote);
         link.last_contact = now;
         true
     }
@@ -355,10 +397,13 @@ impl Links {
     /// Removes a link that has ended. Returns its kind if it was open.
     pub fn down(&mut self, id: LinkId, now: Mono) -> Option<LinkKind> {
         let link = self.links.remove(&id)?;
-        if let Some(dialler) = self.diallers.get_mut(&link.peer)
-            && dialler.link.take_if(|(own, _)| *own == id).is_some()
-        {
-            let rounds = dialler.failures / dialler.addresses.len();
+        let Some(dialler) = self.diallers.get_mut(&link.peer) else {
+            return Some(link.kind);
+        };
+        dialler.challenger.take_if(|(own, _)| *own == id);
+        if dialler.link.take_if(|(own, _)| *own == id).is_some() {
+            let retries = dialler.learner_failures.saturating_sub(1);
+            let rounds = retries.max(dialler.failures / dialler.addresses.len());
             let wait_ms = self.wait_ms.0.saturating_mul(1 << rounds.min(16));
             dialler.dial_at = now.plus_ms(wait_ms.min(self.wait_ms.1));
             if link.status.is_none() && !link.rejects {
@@ -422,6 +467,12 @@ impl Links {
         // know yet which process has dialled it.
         let is_undecided =
             !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
+        if self.is_challenger(id) {
+            if is_other_ensemble || is_undecided {
+                return self.close(id, now, out);
+            }
+            self.promote_challenger(id, status.process, now, out);
+        }
         let link = self.links.get_mut(&id).expect("the link is open");
         let server = link.peer;
         let process = status.process;
@@ -447,6 +498,7 @@ impl Links {
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
             dialler.listed = Some(process);
+            dialler.listed_at = link.ip();
             let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
             if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
                 dialler.has_data = has_data;
@@ -477,7 +529,7 @@ impl Links {
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
             // Two servers that reject each other's links must not redial in a tight loop.
             let may_repeat = !self.unrecognised.contains_key(&server);
-            if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up) {
+            if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up()) {
                 self.redial(server, now, out);
             }
         }
@@ -493,7 +545,9 @@ impl Links {
 
     /// Keeps a learner's first message until [`Links::take_learners`].
     pub fn hold_learner_info(&mut self, id: LinkId, info: LearnerInfo) {
-        self.links.get_mut(&id).expect("the link is open").waiting = Some(info);
+        let link = self.links.get_mut(&id).expect("the link is open");
+        link.learner_peer = Some(info.process);
+        link.waiting = Some(info);
     }
 
     /// Removes and returns each waiting learner whose process is the one that this server trusts
@@ -510,6 +564,131 @@ impl Links {
             }));
         }
         learners
+    }
+
+    // --- disputed server ids --------------------------------------------------------------------
+
+    /// The links that claim `server`'s id for another process than the one that last responded at
+    /// its address.
+    fn rival_links(&self, server: ServerId) -> impl Iterator<Item = (LinkId, &Link)> {
+        let listed = self
+            .diallers
+            .get(&server)
+            .and_then(|dialler| dialler.listed);
+        let is_rival = move |link: &Link| match link.kind {
+            LinkKind::Election => link.trust == Trust::Duplicate,
+            LinkKind::Learner => link.learner_peer.zip(listed).is_some_and(|(a, b)| a != b),
+        };
+        self.links
+            .iter()
+            .filter(move |(_, link)| link.peer == server && is_rival(link))
+            .map(|(id, link)| (*id, link))
+    }
+
+    /// Resolves the names of the disputed server ids again. Called once per tick.
+    pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
+        for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            let has_rival = self.rival_links(server).next().is_some();
+            let is_superseded = |(_, link): (_, &Link)| link.trust == Trust::Superseded;
+            let may_have_rival = self.accepted(server).any(is_superseded);
+            let dialler = self.diallers.get_mut(&server).expect("just seen");
+            let dialled = dialler.link.as_ref();
+            // A process that rejects this one sends no status, so no rival can be compared with it.
+            let is_rejected = dialled.is_some_and(|(id, _)| self.links[id].rejects);
+            if !has_rival && !is_rejected {
+                if !may_have_rival {
+                    dialler.recheck = Recheck::default();
+                }
+                continue;
+            }
+            let Some((link, used)) = dialled.filter(|(id, _)| self.links[id].is_up()) else {
+                continue;
+            };
+            // An address that comes later in the list does not outrank the one in use.
+            let rank = dialler.addresses.iter().position(|address| address == used);
+            let names = &dialler.addresses[..=rank.unwrap_or(0)];
+            if let Some(address) = dialler.recheck.poll(*link, names, tick_ms, now) {
+                let resolve = Output::Resolve {
+                    link: *link,
+                    peer: server,
+                    address,
+                };
+                out.push(resolve.into());
+            }
+        }
+    }
+
+    /// Handles the answer for the dialled link `id`. Returns the learner links that must end, because
+    /// the name no longer resolves to their process.
+    pub fn resolved(
+        &mut self,
+        id: LinkId,
+        server: ServerId,
+        addresses: Vec<SocketAddr>,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) -> Vec<LinkId> {
+        let dialler = self.diallers.get_mut(&server);
+        let answer = dialler.and_then(|dialler| dialler.recheck.finish(id, addresses));
+        // If the link has ended meanwhile, the next dial may have had a later answer.
+        let (Some(answer), Some(trusted)) = (answer, self.links.get(&id).and_then(Link::ip)) else {
+            return Vec::new();
+        };
+        let ips: Vec<IpAddr> = answer.addresses.iter().map(ip_of).collect();
+        if !ips.contains(&trusted) {
+            if let Some((earlier, _)) = self.diallers[&server].challenger {
+                if !self.links[&earlier].rejects {
+                    return Vec::new();
+                }
+                self.close(earlier, now, out);
+            }
+            let name = answer.name;
+            let kind = LinkKind::Election;
+            let link = self.dial(server, kind, name.clone(), answer.addresses, now, out);
+            let dialler = self.diallers.get_mut(&server).expect("just seen");
+            dialler.challenger = Some((link, name));
+            return Vec::new();
+        }
+        if self.dialled_peer(server).is_none() {
+            return Vec::new();
+        }
+        let is_named = |link: &Link| {
+            link.ip()
+                .is_some_and(|ip| ip != trusted && ips.contains(&ip))
+        };
+        self.rival_links(server)
+            .filter(|(_, link)| link.kind == LinkKind::Learner && !is_named(link))
+            .map(|(id, _)| id)
+            .collect()
+    }
+
+    fn is_challenger(&self, id: LinkId) -> bool {
+        let dialler = self.diallers.get(&self.links[&id].peer);
+        dialler.is_some_and(|dialler| {
+            dialler
+                .challenger
+                .as_ref()
+                .is_some_and(|(own, _)| *own == id)
+        })
+    }
+
+    /// Makes the challenger `id`, on which `process` has responded, the dialled link.
+    fn promote_challenger(
+        &mut self,
+        id: LinkId,
+        process: ProcessId,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        let server = self.links[&id].peer;
+        let dialler = self.diallers.get_mut(&server).expect("it has a challenger");
+        let former = std::mem::replace(&mut dialler.link, dialler.challenger.take());
+        if dialler.listed != Some(process) {
+            dialler.recheck.record_change();
+        }
+        if let Some((former, _)) = former {
+            self.close(former, now, out);
+        }
     }
 
     // --- verifying and dialling -------------------------------------------------------------------
@@ -563,7 +742,8 @@ impl Links {
             let dialler = &self.diallers[&server];
             if dialler.link.is_none() && dialler.dial_at <= now {
                 let address = dialler.addresses[dialler.failures % dialler.addresses.len()].clone();
-                let link = self.dial(server, LinkKind::Election, address.clone(), now, out);
+                let kind = LinkKind::Election;
+                let link = self.dial(server, kind, address.clone(), Vec::new(), now, out);
                 self.diallers.get_mut(&server).expect("just seen").link = Some((link, address));
             }
         }
@@ -640,6 +820,7 @@ impl Links {
             }
         }
         peers.retain(|_, status| !status.is_outside_of(self.ensemble));
+        peers.retain(|_, status| !self.has_leading_clone(status));
         self.excluded = self.removals.excluded(&peers, |id| self.is_known(id));
         self.excluded.remove(&self.me);
         peers.retain(|server, _| !self.excluded.contains(server));
@@ -651,6 +832,19 @@ impl Links {
             .collect();
         peers.retain(|_, status| !excludes_me(status));
         self.peers = peers;
+    }
+
+    /// True if a duplicate leads with a copy of this process's disk. Both have one vote, so the
+    /// servers that trust this process must not elect a second leader with it.
+    fn has_leading_clone(&self, status: &Status) -> bool {
+        self.accepted(status.replica.server)
+            .filter(|(_, link)| link.trust == Trust::Duplicate)
+            .filter_map(|(_, link)| link.status.as_deref())
+            .any(|clone| {
+                clone.replica == status.replica
+                    && clone.process != status.process
+                    && clone.state.is_leader()
+            })
     }
 
     /// True if this server trusts what `server` reports about other servers. If peers are
@@ -677,7 +871,7 @@ impl Links {
                 .accepted(*id)
                 .map(|(_, link)| link)
                 .find(is_its)?
-                .source?;
+                .ip()?;
             Some((*id, vec![join_host(&source.to_string(), own.port).into()]))
         };
         self.peers.iter().filter_map(address).collect()
@@ -719,14 +913,19 @@ impl Links {
                 last_inbound: None,
                 listed: None,
                 has_data: false,
+                listed_at: None,
+                challenger: None,
+                recheck: Recheck::default(),
+                learner_failures: 0,
             });
             if dialler.addresses != *addresses {
                 dialler.addresses.clone_from(addresses);
             }
         }
         // A link that works stays open even if its address is no longer known.
-        self.diallers
-            .retain(|server, dialler| all.contains_key(server) || dialler.link.is_some());
+        self.diallers.retain(|server, dialler| {
+            all.contains_key(server) || dialler.link.is_some() || dialler.challenger.is_some()
+        });
         for server in &self.excluded {
             if let Some(former) = self.former.get(server) {
                 all.entry(*server).or_insert_with(|| former.clone());
@@ -749,25 +948,47 @@ impl Links {
         }
     }
 
-    /// Closes the link to a server's address, which may be out of date. The server is redialled
-    /// after a backoff.
-    pub fn disconnect(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
-        let dialler = self.diallers.get(&server);
-        if let Some((link, _)) = dialler.and_then(|dialler| dialler.link.clone()) {
+    /// Handles a learner link that has ended before `leader` accepted it. If it never came up, the
+    /// leader may have moved, and if it has failed before, a retry would fail as quickly. The election
+    /// link is then closed, so that the next attempt waits for the backoff of its redial.
+    pub fn learner_link_failed(
+        &mut self,
+        leader: ServerId,
+        was_up: bool,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        let Some(dialler) = self.diallers.get_mut(&leader) else {
+            return;
+        };
+        dialler.learner_failures += 1;
+        if let Some((link, _)) = dialler.link
+            && (!was_up || dialler.learner_failures > 1)
+        {
             self.close(link, now, out);
         }
     }
 
-    /// Opens a learner link at the address of the election link. `None` if there is no such link.
+    pub fn learner_link_accepted(&mut self) {
+        for dialler in self.diallers.values_mut() {
+            dialler.learner_failures = 0;
+        }
+    }
+
+    /// Opens a learner link at the IP address of the election link, because another lookup could lead
+    /// to another process. `None` if there is no such link.
     pub fn dial_leader(
         &mut self,
         leader: ServerId,
         now: Mono,
         out: &mut Vec<ZabOutput>,
     ) -> Option<LinkId> {
-        self.dialled_peer(leader)?;
-        let (_, address) = self.diallers[&leader].link.clone()?;
-        Some(self.dial(leader, LinkKind::Learner, address, now, out))
+        let process = self.dialled_peer(leader)?.1.process;
+        let (election, address) = self.diallers[&leader].link.clone()?;
+        let remote = self.links[&election].remote?;
+        let id = self.dial(leader, LinkKind::Learner, address, vec![remote], now, out);
+        self.links.get_mut(&id)?.learner_peer = Some(process);
+        Some(id)
     }
 
     fn dial(
@@ -775,6 +996,7 @@ impl Links {
         to: ServerId,
         kind: LinkKind,
         address: Arc<str>,
+        resolved: Vec<SocketAddr>,
         now: Mono,
         out: &mut Vec<ZabOutput>,
     ) -> LinkId {
@@ -785,6 +1007,7 @@ impl Links {
             to,
             kind,
             address,
+            resolved,
         };
         out.push(dial.into());
         link
@@ -796,14 +1019,14 @@ impl Links {
             peer,
             kind,
             serial: self.serial,
-            is_up: false,
-            source: None,
+            remote: None,
             opened_at: now,
             last_contact: now,
             trust: Trust::Unverified,
             status: None,
             rejects: false,
             waiting: None,
+            learner_peer: None,
         };
         self.links.insert(id, link);
     }
@@ -818,13 +1041,22 @@ impl Links {
     /// Sends this server's status on every election link that is up, and a rejection to duplicates.
     pub fn broadcast(&self, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
         for (id, link) in &self.links {
-            if link.kind == LinkKind::Election && link.is_up {
+            if link.kind == LinkKind::Election && link.is_up() {
                 let message = match link.trust {
                     Trust::Unverified | Trust::Trusted => Message::Status(status.clone()),
                     Trust::Superseded | Trust::Duplicate => Message::Duplicate,
                 };
                 out.push(ZabOutput::Send { link: *id, message });
             }
+        }
+    }
+
+    /// Sends this server's status on one election link, unless its process is rejected.
+    pub fn resend(&self, id: LinkId, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
+        let trust = self.links.get(&id).map(|link| link.trust);
+        if matches!(trust, Some(Trust::Unverified | Trust::Trusted)) {
+            let message = Message::Status(status.clone());
+            out.push(ZabOutput::Send { link: id, message });
         }
     }
 
@@ -835,7 +1067,7 @@ impl Links {
 
     /// The election links on which nothing has arrived for `timeout_ms`.
     pub fn idle_links(&self, now: Mono, timeout_ms: u64) -> Vec<LinkId> {
-        let is_idle = |link: &Link| link.is_up && link.last_contact.plus_ms(timeout_ms) <= now;
+        let is_idle = |link: &Link| link.is_up() && link.last_contact.plus_ms(timeout_ms) <= now;
         self.ids(|_, link| link.kind == LinkKind::Election && is_idle(link))
     }
 

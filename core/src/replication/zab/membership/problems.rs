@@ -41,8 +41,8 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
         .map(|(peer, _)| peer.replica.server);
     problems.extend(some_of(outsiders).map(Problem::OtherEnsemble));
     problems.extend(some_of(links.unrecognised()).map(Problem::OtherDeployment));
-    let duplicated = some_of(links.duplicated()).into_iter().flatten();
-    problems.extend(duplicated.map(Problem::DuplicatePeer));
+    let duplicates = links.duplicates().into_iter().map(Box::new);
+    problems.extend(duplicates.map(Problem::DuplicatePeer));
     if is_removed || local.epochs.is_unrepaired() {
         return problems;
     }

@@ -398,7 +398,7 @@ impl TestCluster {
             link,
             peer,
             kind,
-            source: None,
+            remote: ([10, 0, 0, 1], 2888).into(),
         };
         self.step(id, up);
     }
@@ -612,6 +612,7 @@ impl TestCluster {
                 }
             }
             Output::Event(_)
+            | Output::Resolve { .. }
             | Output::PeerAddresses(_)
             | Output::OpenClientPort
             | Output::Listen(_) => {}

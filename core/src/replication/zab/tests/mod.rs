@@ -11,6 +11,7 @@ mod disk_faults;
 mod every_order;
 mod failure_detector;
 mod history;
+mod identity;
 mod import;
 mod liveness;
 mod randomised;

@@ -355,7 +355,7 @@ fn link_from_four(number: u64, kind: LinkKind, message: Message) -> [ZabInput; 2
         link,
         peer: FOUR,
         kind,
-        source: None,
+        remote: ([10, 0, 0, 1], 2888).into(),
     };
     [up, ZabInput::Message { link, message }]
 }

@@ -23,7 +23,7 @@ fn connect(zab: &mut Zab, peer: ServerId, now: Now, out: &mut Vec<ZabOutput>) ->
         link,
         peer,
         kind: LinkKind::Election,
-        source: None,
+        remote: ([10, 0, 0, 1], 2888).into(),
     };
     zab.step(now, up, out);
     link

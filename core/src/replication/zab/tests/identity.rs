@@ -1,0 +1,290 @@
+//! Two processes with one server id, as the links of a third server see them.
+
+use super::cluster::TestCluster;
+use crate::base::problem::DuplicateProcess;
+use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, ProcessId, ServerId};
+use crate::replication::zab::links::Links;
+use crate::replication::zab::message::Message;
+use crate::replication::zab::messages::status::{PeerState, Status};
+use crate::replication::zab::{Zab, ZabInput, ZabOutput};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+const FOLLOWER: ServerId = ServerId(1);
+const LEADER: ServerId = ServerId(3);
+const TICK_MS: u64 = 100;
+const OLD: u8 = 3;
+const NEW: u8 = 9;
+
+fn address(host: u8) -> SocketAddr {
+    ([10, 0, 0, host], 2888).into()
+}
+
+fn serving() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.start_all();
+    cluster.run_until(2_000, "all serve", TestCluster::is_serving);
+    cluster
+}
+
+fn zab(cluster: &TestCluster, id: ServerId) -> &Zab {
+    cluster.servers[&id].zab.as_ref().expect("it runs")
+}
+
+/// The status of another process with the same server id and disk.
+fn clone_of(status: &Status) -> Status {
+    let position = Default::default();
+    Status {
+        process: ProcessId::new(0x99),
+        state: PeerState::Looking {
+            position,
+            vote: None,
+        },
+        ..status.clone()
+    }
+}
+
+/// The links of a follower whose only peer is its leader, at the address `OLD`.
+struct Follower {
+    links: Links,
+    now: Mono,
+    out: Vec<ZabOutput>,
+    old: Arc<Status>,
+    new: Arc<Status>,
+    /// The links that the follower has dialled to the old process.
+    election: LinkId,
+    learner: LinkId,
+}
+
+impl Follower {
+    fn new() -> Follower {
+        let cluster = serving();
+        let old = zab(&cluster, LEADER).status().clone();
+        let mut new = clone_of(&old);
+        new.replica.incarnation = Incarnation::new(0x99);
+        let mut addresses = old.addresses.clone();
+        addresses.retain(|server, _| *server == LEADER);
+        let mut follower = Follower {
+            links: Links::new(&cluster.config),
+            now: cluster.now,
+            out: Vec::new(),
+            old: old.into(),
+            new: new.into(),
+            election: LinkId(0),
+            learner: LinkId(0),
+        };
+        follower.links.configure(follower.old.ensemble, addresses);
+        follower.reconcile();
+        follower.connect(LinkId(1), OLD, follower.old.clone());
+        follower.election = follower.answer_dial(OLD, follower.old.clone());
+        follower.learner = follower.dial_leader();
+        follower
+    }
+
+    /// The new process connects, but the redial that this causes still reaches the old one.
+    fn with_duplicate(mut self) -> Follower {
+        self.connect(LinkId(2), NEW, self.new.clone());
+        self.election = self.answer_dial(OLD, self.old.clone());
+        self.receive(LinkId(2), self.new.clone());
+        assert_eq!(self.links.duplicates().len(), 1);
+        self
+    }
+
+    fn reconcile(&mut self) {
+        self.links.reconcile(self.now, &mut self.out);
+    }
+
+    fn receive(&mut self, link: LinkId, status: Arc<Status>) {
+        self.links.received(link, status, self.now, &mut self.out);
+        self.reconcile();
+    }
+
+    fn connect(&mut self, link: LinkId, host: u8, status: Arc<Status>) {
+        let kind = LinkKind::Election;
+        assert!(self.links.up(link, LEADER, kind, address(host), self.now));
+        self.receive(link, status);
+    }
+
+    /// Removes the outputs, and returns the last dial among them.
+    fn take_dial(&mut self) -> Option<(LinkId, Vec<SocketAddr>)> {
+        self.out.drain(..).rev().find_map(|output| match output {
+            ZabOutput::Out(Output::Dial {
+                link,
+                to: LEADER,
+                resolved,
+                ..
+            }) => Some((link, resolved)),
+            _ => None,
+        })
+    }
+
+    fn answer_dial(&mut self, host: u8, status: Arc<Status>) -> LinkId {
+        let (link, _) = self.take_dial().expect("it dials");
+        self.connect(link, host, status);
+        link
+    }
+
+    fn dial_leader(&mut self) -> LinkId {
+        self.links.dial_leader(LEADER, self.now, &mut self.out);
+        let (link, resolved) = self.take_dial().expect("it dials");
+        assert_eq!(resolved, [address(OLD)], "a lookup could lead elsewhere");
+        let kind = LinkKind::Learner;
+        self.links.up(link, LEADER, kind, resolved[0], self.now);
+        link
+    }
+
+    /// Returns the link that the next lookup checks, if there is one within 20 ticks.
+    fn await_lookup(&mut self) -> Option<LinkId> {
+        self.out.clear();
+        (0..20).find_map(|_| {
+            self.now = self.now.plus_ms(TICK_MS);
+            self.links.recheck_names(TICK_MS, self.now, &mut self.out);
+            self.out.drain(..).find_map(|output| match output {
+                ZabOutput::Out(Output::Resolve { link, .. }) => Some(link),
+                _ => None,
+            })
+        })
+    }
+
+    /// Answers the next lookup, and returns the learner links that must end.
+    fn resolve_to(&mut self, hosts: &[u8]) -> Vec<LinkId> {
+        let link = self.await_lookup().expect("it resolves the name");
+        let addresses = hosts.iter().copied().map(address).collect();
+        self.links
+            .resolved(link, LEADER, addresses, self.now, &mut self.out)
+    }
+
+    fn trusted(&self) -> Option<ProcessId> {
+        self.links.peer(LEADER).map(|status| status.process)
+    }
+
+    fn warning(&self) -> String {
+        let duplicates = self.links.duplicates();
+        duplicates.iter().map(DuplicateProcess::to_string).collect()
+    }
+}
+
+#[test]
+fn no_name_is_resolved_again_without_a_duplicate() {
+    assert_eq!(Follower::new().await_lookup(), None);
+}
+
+#[test]
+fn a_hanging_lookup_a_failed_one_and_an_answer_with_the_trusted_address_change_nothing() {
+    let mut follower = Follower::new().with_duplicate();
+    for hosts in [&[][..], &[OLD], &[NEW, OLD]] {
+        assert_eq!(follower.resolve_to(hosts), []);
+        assert_eq!(follower.out, []);
+    }
+    assert!(follower.await_lookup().is_some());
+    assert_eq!(follower.await_lookup(), None);
+    assert_eq!(follower.trusted(), Some(follower.old.process));
+}
+
+#[test]
+fn a_wrong_record_ends_no_link() {
+    let mut follower = Follower::new().with_duplicate();
+    follower.resolve_to(&[77]);
+    let (challenger, _) = follower.take_dial().expect("it tries the answer");
+    follower.links.down(challenger, follower.now);
+    follower.reconcile();
+    assert_eq!(follower.out, []);
+    assert!(follower.links.can_dial(LEADER));
+    assert_eq!(follower.trusted(), Some(follower.old.process));
+}
+
+#[test]
+fn a_fresh_answer_moves_the_election_link_and_the_next_one_ends_the_learner_link() {
+    let mut follower = Follower::new().with_duplicate();
+    assert_eq!(follower.resolve_to(&[NEW]), []);
+    assert!(follower.warning().ends_with("stop the process at 10.0.0.3"));
+    follower.answer_dial(NEW, follower.new.clone());
+    assert_eq!(follower.trusted(), Some(follower.new.process));
+    follower.receive(LinkId(1), follower.old.clone());
+
+    assert_eq!(follower.resolve_to(&[OLD, NEW]), []);
+    assert!(!follower.warning().contains("stop the process at"));
+    assert_eq!(follower.resolve_to(&[NEW]), [follower.learner]);
+    assert!(follower.warning().ends_with("stop the process at 10.0.0.3"));
+}
+
+#[test]
+fn an_answer_for_a_link_that_has_ended_is_ignored() {
+    let mut follower = Follower::new().with_duplicate();
+    let link = follower.await_lookup().expect("it resolves the name");
+    let Follower {
+        links, now, out, ..
+    } = &mut follower;
+    links.down(link, *now);
+    links.resolved(link, LEADER, vec![address(NEW)], *now, out);
+    assert_eq!(follower.out, []);
+}
+
+#[test]
+fn a_process_that_rejects_this_one_is_checked_too() {
+    let mut follower = Follower::new();
+    follower.links.rejected(follower.election, follower.now);
+    follower.resolve_to(&[NEW]);
+    follower.answer_dial(NEW, follower.new.clone());
+    assert_eq!(follower.trusted(), Some(follower.new.process));
+}
+
+#[test]
+fn a_copy_of_the_leaders_disk_is_no_peer_while_the_original_leads() {
+    let mut follower = Follower::new();
+    follower.new = clone_of(&follower.old).into();
+    let mut follower = follower.with_duplicate();
+    follower.resolve_to(&[NEW]);
+    follower.answer_dial(NEW, follower.new.clone());
+    follower.receive(LinkId(1), follower.old.clone());
+    assert_eq!(follower.trusted(), None);
+
+    let stepped_down = Status {
+        state: PeerState::Unavailable,
+        ..(*follower.old).clone()
+    };
+    follower.receive(LinkId(1), stepped_down.into());
+    assert_eq!(follower.trusted(), Some(follower.new.process));
+}
+
+#[test]
+fn a_learner_link_that_is_closed_again_and_again_is_retried_ever_later() {
+    let mut follower = Follower::new();
+    let mut waits_ms = Vec::new();
+    for _ in 0..5 {
+        let Follower {
+            links, now, out, ..
+        } = &mut follower;
+        links.learner_link_failed(LEADER, true, *now, out);
+        links.reconcile(*now, out);
+        let failed_at = *now;
+        while !follower.links.can_dial(LEADER) {
+            follower.now = follower.now.plus_ms(1);
+            follower.reconcile();
+            if let Some((link, _)) = follower.take_dial() {
+                follower.connect(link, OLD, follower.old.clone());
+            }
+        }
+        waits_ms.push(follower.now.ms_since(failed_at));
+    }
+    assert_eq!(waits_ms, [0, 20, 40, 80, 100]);
+}
+
+#[test]
+fn a_leader_sends_a_duplicate_no_status() {
+    let mut cluster = serving();
+    let status = Arc::new(clone_of(zab(&cluster, FOLLOWER).status()));
+    let link = LinkId(1 << 40);
+    let message = Message::Status(status);
+    let received = ZabInput::Message { link, message };
+    cluster.link_up(LEADER, link, FOLLOWER, LinkKind::Election);
+    cluster.step(LEADER, received.clone());
+    cluster.run_until_idle();
+
+    let mut out = Vec::new();
+    let mut leader = zab(&cluster, LEADER).clone();
+    leader.step(cluster.clock(), received, &mut out);
+    assert_eq!(leader.problems(cluster.clock()).len(), 1);
+    let is_status = |output: &ZabOutput| matches!(output, ZabOutput::Send { link: to, message: Message::Status(_) } if *to == link);
+    assert!(!out.iter().any(is_status), "{out:?}");
+}
