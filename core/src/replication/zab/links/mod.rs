@@ -1,20 +1,24 @@
-//! The links (connections) between this server and its peers, and the checks of each peer's
-//! identity.
+//! The links (connections) between this server and its peers.
 //!
-//! Every server dials an election link to every peer, and both ends send their [`Status`] on it.
-//! The process that responds at a peer's address is assumed to be that peer. A process that is
-//! known only from an inbound link is trusted once a dial to the peer's address has failed. If a
-//! later dial reaches a different process, the inbound process is a duplicate. An idle link is
-//! closed, because a half-open connection may look healthy forever.
+//! Every server dials an election link to every peer, and both ends send their [`Status`] on it. An
+//! idle link is closed, because a half-open connection may look healthy forever.
 //!
-//! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
-//! server addresses have no entry in common therefore ignore each other until each has responded at
-//! an address that the other lists.
+//! | module | content |
+//! |---|---|
+//! | this one | dialling, and the statuses of the peers |
+//! | `link` | the state of one link |
+//! | `trust` | which process is a peer |
+//! | `recheck` | when the name of a disputed server id is resolved again |
+//! | [`exclusion`] | which removed servers are no peers |
 //!
 //! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
 pub mod exclusion;
+mod link;
 mod recheck;
+mod trust;
+
+pub use trust::OwnEnsemble;
 
 use super::config::ZabConfig;
 use super::io::ZabOutput;
@@ -22,66 +26,19 @@ use super::messages::message::{LearnerInfo, Message};
 use super::messages::status::Status;
 use crate::base::problem::DuplicateProcess;
 use crate::base::{
-    Addresses, EnsembleId, Inventory, LinkId, LinkKind, Mono, Output, Owner, ProcessId, ServerId,
+    Addresses, Inventory, LinkId, LinkKind, Mono, Output, Owner, ProcessId, ServerId, Zxid,
 };
 use crate::members::join_host;
 use exclusion::Removals;
+use link::{Link, Standing, ip_of};
 use recheck::Recheck;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-
-/// How many duplicate processes are remembered.
-const DUPLICATES_MAX: usize = 64;
+use trust::{Comparison, Trust};
 
 /// Maximum number of addresses that are tried for one peer.
 const ADDRESSES_MAX: usize = 4;
-
-/// Whether the process at the other end of an election link is the server that it claims to be.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Trust {
-    Unverified,
-    Trusted,
-    /// Another process responded at the server's address, so the process on this link is dead or a
-    /// duplicate.
-    Superseded,
-    /// The process sent a status after it was superseded, so it is alive and is a duplicate.
-    Duplicate,
-}
-
-#[derive(Clone, Debug)]
-struct Link {
-    peer: ServerId,
-    kind: LinkKind,
-    /// Orders the links by when they were dialled or accepted.
-    serial: u64,
-    /// The address of the other end, once the link is up.
-    remote: Option<SocketAddr>,
-    opened_at: Mono,
-    last_contact: Mono,
-    trust: Trust,
-    status: Option<Arc<Status>>,
-    /// The other end considers this process a duplicate.
-    rejects: bool,
-    /// The first message of a learner that no leader has accepted yet.
-    waiting: Option<LearnerInfo>,
-    /// The process at the other end of a learner link.
-    learner_peer: Option<ProcessId>,
-}
-
-impl Link {
-    fn is_up(&self) -> bool {
-        self.remote.is_some()
-    }
-
-    fn ip(&self) -> Option<IpAddr> {
-        self.remote.as_ref().map(ip_of)
-    }
-}
-
-fn ip_of(address: &SocketAddr) -> IpAddr {
-    address.ip().to_canonical()
-}
 
 /// How this server dials one peer.
 #[derive(Clone, Debug)]
@@ -126,39 +83,24 @@ pub struct WaitingLearner {
 #[derive(Clone, Debug)]
 pub struct Links {
     me: ServerId,
-    process: ProcessId,
     /// Initial and maximum backoff before a redial, in ms.
     wait_ms: (u64, u64),
-    /// How long this server may take to verify an inbound process by dialling the peer's address,
-    /// in ms. After that time, the process is trusted without verification.
-    verify_ms: u64,
     serial: u64,
-    ensemble: Option<EnsembleId>,
-    /// The addresses from `zoo.cfg` and from the configuration in the log.
-    configured: Addresses,
-    /// Whether to close links to servers of other deployments. It is false if this server's address
-    /// list is not sufficient to distinguish such servers from its peers.
-    pub checks_deployment: bool,
+    trust: Trust,
     diallers: BTreeMap<ServerId, Dialler>,
     links: BTreeMap<LinkId, Link>,
     /// The latest status of each peer that belongs to this server's ensemble or to no ensemble yet.
     /// A peer is omitted if either server excludes the other as a removed member.
     peers: BTreeMap<ServerId, Arc<Status>>,
-    pub(super) removals: Removals,
+    removals: Removals,
     pub(super) excluded: BTreeSet<ServerId>,
     /// The statuses of the peers that exclude this server. A peer is omitted if its configuration
     /// is older than this server's.
     pub(super) excluded_by: Vec<Arc<Status>>,
     /// The last addresses of removed servers, for certificate checks.
-    pub(super) former: Addresses,
+    former: Addresses,
     /// The last [`Output::PeerAddresses`].
     reported: Addresses,
-    /// Known duplicates: processes that used a peer's server id while another process responded at
-    /// that peer's address. A duplicate is trusted again only once it responds at that address.
-    duplicates: VecDeque<ProcessId>,
-    /// For each server, the last time that a link was closed because the two ends had no address in
-    /// common.
-    unrecognised: BTreeMap<ServerId, Mono>,
     /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
 }
@@ -171,13 +113,9 @@ impl Links {
         let longest_ms = longest_ms.min(config.sync_limit_ms() / 2);
         Links {
             me: config.me,
-            process: config.process,
             wait_ms: (first_ms.min(longest_ms).max(1), longest_ms.max(1)),
-            verify_ms: config.leader_timeout_ms(),
             serial: 0,
-            ensemble: None,
-            configured: Addresses::new(),
-            checks_deployment: true,
+            trust: Trust::new(config),
             diallers: BTreeMap::new(),
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -186,26 +124,31 @@ impl Links {
             excluded_by: Vec::new(),
             former: Addresses::new(),
             reported: Addresses::new(),
-            duplicates: VecDeque::new(),
-            unrecognised: BTreeMap::new(),
             dial_at: None,
         }
     }
 
-    /// Sets this server's ensemble, and the addresses from its file and its log.
-    pub fn configure(&mut self, ensemble: Option<EnsembleId>, addresses: Addresses) {
-        self.ensemble = ensemble;
-        self.configured = addresses;
+    pub fn configure(&mut self, ensemble: OwnEnsemble) {
+        self.trust.configure(ensemble);
+    }
+
+    /// Sets the removed servers, and their last addresses.
+    pub fn configure_removals(&mut self, removals: Removals, former: Addresses) {
+        self.removals = removals;
+        self.former = former;
+    }
+
+    /// See [`Removals::configuration`].
+    pub fn configuration(&self) -> Zxid {
+        self.removals.configuration
     }
 
     pub(super) fn add_to(&self, inventory: &mut Inventory) {
-        // `duplicates` and `unrecognised` must outlive the links. The former has a fixed capacity, and
-        // the entries of the latter expire.
+        // What `trust` remembers must outlive the links. It has a fixed capacity, or expires.
         #[rustfmt::skip]
         let Links {
-            diallers, links, peers, excluded_by, me: _, process: _, wait_ms: _, verify_ms: _,
-            serial: _, ensemble: _, configured: _, checks_deployment: _, removals: _, excluded: _,
-            former: _, reported: _, duplicates: _, unrecognised: _, dial_at: _,
+            diallers, links, peers, excluded_by, me: _, wait_ms: _, serial: _, trust: _,
+            removals: _, excluded: _, former: _, reported: _, dial_at: _,
         } = self;
         inventory.add("links", Owner::Link, links.keys());
         let dialled = diallers
@@ -233,7 +176,7 @@ impl Links {
     pub fn other_ensemble_peers(&self) -> impl Iterator<Item = (&Status, bool)> {
         self.links.iter().filter_map(|(id, link)| {
             let status = link.status.as_deref()?;
-            let counts = link.trust == Trust::Trusted && status.is_outside_of(self.ensemble);
+            let counts = link.is_trusted() && self.trust.is_other_ensemble(status);
             counts.then_some((status, !id.is_dialled()))
         })
     }
@@ -243,7 +186,7 @@ impl Links {
         self.links
             .values()
             .filter_map(|link| link.status.as_ref())
-            .filter(|status| !status.is_outside_of(self.ensemble))
+            .filter(|status| !self.trust.is_other_ensemble(status))
             .map(|status| status.replica.server)
             .filter(|id| self.excluded.contains(id))
             .collect()
@@ -292,7 +235,7 @@ impl Links {
         };
         self.links
             .values()
-            .filter(|link| link.trust == Trust::Duplicate)
+            .filter(|link| link.standing == Standing::Duplicate)
             .filter_map(describe)
             .collect()
     }
@@ -306,9 +249,8 @@ impl Links {
 
     /// The servers that are not peers because they have no address in common with this one.
     pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
-        self.unrecognised
-            .keys()
-            .copied()
+        self.trust
+            .unrecognised()
             .filter(|server| !self.peers.contains_key(server))
     }
 
@@ -319,18 +261,9 @@ impl Links {
             .iter()
             .filter(|(id, _)| !id.is_dialled())
             .filter_map(|(_, link)| link.status.as_deref())
-            .filter(|status| !self.shares_address(status))
+            .filter(|status| !self.trust.shares_address(status))
             .map(|status| status.process)
             .collect()
-    }
-
-    /// True if, for at least one server id, the sender reports an address that this server's file
-    /// or log also lists for that id. The relation is symmetric.
-    fn shares_address(&self, status: &Status) -> bool {
-        status.addresses.iter().any(|(server, theirs)| {
-            let ours = self.configured.get(server);
-            ours.is_some_and(|ours| theirs.iter().any(|address| ours.contains(address)))
-        })
     }
 
     /// The election links that `server` has opened to this server.
@@ -346,7 +279,7 @@ impl Links {
         let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
         let link = &self.links[id];
         let status = link.status.as_ref()?;
-        let is_peer = link.trust == Trust::Trusted && !status.is_outside_of(self.ensemble);
+        let is_peer = link.is_trusted() && !self.trust.is_other_ensemble(status);
         is_peer.then_some((link.serial, status))
     }
 
@@ -409,8 +342,8 @@ impl Links {
             if link.status.is_none() && !link.rejects {
                 dialler.has_data = false;
                 self.dial_failed(link.peer);
-            } else if link.status.is_some() && link.trust == Trust::Unverified {
-                self.unrecognised.insert(link.peer, now);
+            } else if link.status.is_some() && link.standing == Standing::Unverified {
+                self.trust.record_unrecognised(link.peer, now);
                 self.dial_failed(link.peer);
             }
         }
@@ -430,10 +363,7 @@ impl Links {
     /// Trusts the processes that have dialled in as `server`, except for known duplicates.
     fn trust_accepted(&mut self, server: ServerId) {
         for link in self.links.values_mut().filter(|link| link.peer == server) {
-            let process = link.status.as_ref().map(|status| status.process);
-            if process.is_some_and(|process| !self.duplicates.contains(&process)) {
-                link.trust = Trust::Trusted;
-            }
+            self.trust.presume(link);
         }
     }
 
@@ -441,7 +371,7 @@ impl Links {
     /// changed.
     pub fn record_heartbeat(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
         let link = self.links.get_mut(&id).expect("the link is open");
-        let is_repeated = link.trust == Trust::Trusted && link.status.as_ref() == Some(status);
+        let is_repeated = link.is_trusted() && link.status.as_ref() == Some(status);
         if is_repeated {
             link.last_contact = now;
         }
@@ -456,19 +386,9 @@ impl Links {
         now: Mono,
         out: &mut Vec<ZabOutput>,
     ) {
-        let is_other_ensemble = status.is_outside_of(self.ensemble);
-        // A status that declares this server's ensemble retired is trusted even without a common
-        // address, because stopping by mistake is safer than running two ensembles.
-        let retires = self
-            .ensemble
-            .is_some_and(|own| status.retired.contains(&own));
-        // A sender with no address in common is trusted only once its status lists this process in
-        // `recognised`. The first status on a link is inconclusive, because the sender does not
-        // know yet which process has dialled it.
-        let is_undecided =
-            !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
+        let is_other_ensemble = self.trust.is_other_ensemble(&status);
         if self.is_challenger(id) {
-            if is_other_ensemble || is_undecided {
+            if is_other_ensemble || self.trust.is_undecided(&status) {
                 return self.close(id, now, out);
             }
             self.promote_challenger(id, status.process, now, out);
@@ -481,29 +401,24 @@ impl Links {
         // stops serving when it sees that this ensemble lists it as a member, but it may resume
         // when the link closes (see `LocalState::check_peers`).
         let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
+        let dialler = self.diallers.get_mut(&server);
+        let was_trusted = link.is_trusted();
+        link.standing = self.trust.judge(id, link, &status, dialler.is_some(), now);
         let is_first = link.status.replace(status).is_none();
         link.last_contact = now;
         link.rejects = false;
-        let was_trusted = link.trust == Trust::Trusted;
-        let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
-        let dialler = self.diallers.get_mut(&server);
-        link.trust = match link.trust {
-            Trust::Unverified if id.is_dialled() && is_undecided => Trust::Unverified,
-            _ if id.is_dialled() => Trust::Trusted,
-            Trust::Superseded => Trust::Duplicate,
-            Trust::Unverified if self.duplicates.contains(&process) => Trust::Superseded,
-            Trust::Unverified if dialler.is_none() || is_overdue => Trust::Trusted,
-            trust @ (Trust::Unverified | Trust::Trusted | Trust::Duplicate) => trust,
-        };
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
             dialler.listed = Some(process);
             dialler.listed_at = link.ip();
-            let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
+            let dialled = dialler
+                .link
+                .as_ref()
+                .zip(self.trust.addresses().get(&server));
             if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
                 dialler.has_data = has_data;
             }
-            if link.trust != Trust::Trusted {
+            if !link.is_trusted() {
                 return;
             }
             dialler.was_tried = true;
@@ -528,7 +443,7 @@ impl Links {
             let is_new = dialler.last_inbound.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
             // Two servers that reject each other's links must not redial in a tight loop.
-            let may_repeat = !self.unrecognised.contains_key(&server);
+            let may_repeat = self.trust.unrecognised().all(|other| other != server);
             if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up()) {
                 self.redial(server, now, out);
             }
@@ -576,7 +491,7 @@ impl Links {
             .get(&server)
             .and_then(|dialler| dialler.listed);
         let is_rival = move |link: &Link| match link.kind {
-            LinkKind::Election => link.trust == Trust::Duplicate,
+            LinkKind::Election => link.standing == Standing::Duplicate,
             LinkKind::Learner => link.learner_peer.zip(listed).is_some_and(|(a, b)| a != b),
         };
         self.links
@@ -589,7 +504,7 @@ impl Links {
     pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
             let has_rival = self.rival_links(server).next().is_some();
-            let is_superseded = |(_, link): (_, &Link)| link.trust == Trust::Superseded;
+            let is_superseded = |(_, link): (_, &Link)| link.standing == Standing::Superseded;
             let may_have_rival = self.accepted(server).any(is_superseded);
             let dialler = self.diallers.get_mut(&server).expect("just seen");
             let dialled = dialler.link.as_ref();
@@ -693,33 +608,10 @@ impl Links {
 
     // --- verifying and dialling -------------------------------------------------------------------
 
-    /// Closes the links to servers of another deployment. They dial this server if it now has the
-    /// IP address that one of their members used to have. The ensemble id does not distinguish them
-    /// from real peers, because this server's disk may be a restored copy of one of their disks.
-    ///
-    /// A peer belongs to this deployment if it shares an address with this server, or has responded
-    /// at an address that this server dials. If this server is empty, it also accepts the other
-    /// members of such a peer's ensemble.
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        if !self.checks_deployment || self.configured.len() <= 1 {
-            return;
-        }
-        let is_related = |link: &Link| {
-            let status = link.status.as_deref()?;
-            let dialler = self.diallers.get(&link.peer);
-            let is_listed = dialler.is_some_and(|dialler| dialler.listed == Some(status.process));
-            (is_listed || self.shares_address(status)).then_some((status.process, status.ensemble))
-        };
-        let related: Vec<_> = self.links.values().filter_map(is_related).collect();
-        let is_empty = self.ensemble.is_none();
-        let is_unrelated = |status: &Arc<Status>| {
-            !related.iter().any(|(process, ensemble)| {
-                *process == status.process
-                    || is_empty && ensemble.is_some() && *ensemble == status.ensemble
-            })
-        };
-        for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
-            self.unrecognised.insert(self.links[&link].peer, now);
+        let listed = |server| self.diallers.get(&server)?.listed;
+        for link in self.trust.foreign_links(&self.links, listed) {
+            self.trust.record_unrecognised(self.links[&link].peer, now);
             self.close(link, now, out);
         }
     }
@@ -727,11 +619,8 @@ impl Links {
     /// Decides which process to trust for each server id, updates the peers' addresses, and starts
     /// the dials that are due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        // Keep a server in `unrecognised` long enough for the dialler to try all of that server's
-        // addresses and return to the same one.
-        let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
-        self.unrecognised
-            .retain(|_, at| now < at.plus_ms(remember_ms));
+        // The dialler must have time to try all addresses of a server, and return to the same one.
+        self.trust.expire(ADDRESSES_MAX as u64, self.wait_ms.1, now);
         self.close_other_deployments(now, out);
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
             self.verify(server, now, out);
@@ -761,66 +650,25 @@ impl Links {
         let Some((serial, dialled)) = self.dialled_peer(server) else {
             return;
         };
-        let dialled = dialled.clone();
+        let dialled = dialled.process;
+        let is_excluded = self.excluded.contains(&server);
         let accepted: Vec<LinkId> = self.accepted(server).map(|(id, _)| *id).collect();
         for id in accepted {
             let link = self.links.get_mut(&id).expect("just seen");
-            let Some(status) = &link.status else { continue };
-            if status.process == dialled.process {
-                link.trust = Trust::Trusted;
-                self.duplicates.retain(|process| *process != status.process);
-            } else if status.is_outside_of(self.ensemble) {
-                link.trust = Trust::Unverified;
-            } else if matches!(link.trust, Trust::Superseded | Trust::Duplicate) {
-                continue;
-            } else if link.serial > serial {
-                // The peer may have restarted, and the dialled link may be dead.
-                link.trust = Trust::Unverified;
-                return self.redial(server, now, out);
-            } else {
-                link.trust = Trust::Superseded;
-                // Do not record the process id of an excluded server as a duplicate, because that
-                // server could have sent the process id of a member.
-                if !self.excluded.contains(&server) {
-                    if self.duplicates.len() == DUPLICATES_MAX {
-                        self.duplicates.pop_front();
-                    }
-                    self.duplicates.push_back(status.process);
+            match self.trust.compare(link, dialled, serial, is_excluded) {
+                Comparison::Settled => {}
+                Comparison::Redial => return self.redial(server, now, out),
+                Comparison::Reject => {
+                    let message = Message::Duplicate;
+                    out.push(ZabOutput::Send { link: id, message });
                 }
-                let message = Message::Duplicate;
-                out.push(ZabOutput::Send { link: id, message });
             }
         }
     }
 
-    /// Selects the status of each peer. The process on the link that this server dialled takes
-    /// precedence. Without such a link, the process on the newest trusted inbound link is used.
+    /// Selects the trusted processes, without those that exclude this server or that it excludes.
     fn select_peers(&mut self) {
-        let mut trusted: Vec<(bool, u64, &Arc<Status>)> = Vec::new();
-        for (id, link) in &self.links {
-            if let Some(status) = &link.status
-                && link.trust == Trust::Trusted
-                && !status.is_outside_of(self.ensemble)
-            {
-                trusted.push((id.is_dialled(), link.serial, status));
-            }
-        }
-        trusted.sort_by_key(|(is_dialled, serial, _)| (*is_dialled, *serial));
-        let chosen = trusted
-            .iter()
-            .map(|(.., status)| (status.replica.server, Arc::clone(status)));
-        let mut peers: BTreeMap<_, _> = chosen.collect();
-        let all = self.links.values().filter_map(|link| link.status.as_ref());
-        for status in all.chain(self.peers.values()) {
-            if let Some(chosen) = peers.get_mut(&status.replica.server)
-                && chosen.process == status.process
-                && chosen.sequence < status.sequence
-            {
-                *chosen = status.clone();
-            }
-        }
-        peers.retain(|_, status| !status.is_outside_of(self.ensemble));
-        peers.retain(|_, status| !self.has_leading_clone(status));
+        let mut peers = self.trust.select(&self.links, &self.peers);
         self.excluded = self.removals.excluded(&peers, |id| self.is_known(id));
         self.excluded.remove(&self.me);
         peers.retain(|server, _| !self.excluded.contains(server));
@@ -834,25 +682,12 @@ impl Links {
         self.peers = peers;
     }
 
-    /// True if a duplicate leads with a copy of this process's disk. Both have one vote, so the
-    /// servers that trust this process must not elect a second leader with it.
-    fn has_leading_clone(&self, status: &Status) -> bool {
-        self.accepted(status.replica.server)
-            .filter(|(_, link)| link.trust == Trust::Duplicate)
-            .filter_map(|(_, link)| link.status.as_deref())
-            .any(|clone| {
-                clone.replica == status.replica
-                    && clone.process != status.process
-                    && clone.state.is_leader()
-            })
-    }
-
     /// True if this server trusts what `server` reports about other servers. If peers are
     /// identified by certificates, it trusts only the servers in its `zoo.cfg` or its membership,
     /// because a relayed address determines which certificate is valid for a server id.
     fn is_known(&self, server: ServerId) -> bool {
         !self.removals.identifies_peers
-            || self.configured.contains_key(&server)
+            || self.trust.addresses().contains_key(&server)
             || self.removals.members.contains(&server)
     }
 
@@ -881,7 +716,7 @@ impl Links {
     /// addresses, those that the peer reports for itself, those that other peers relay, and the
     /// source address of the peer's own connection.
     fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        let mut all = self.configured.clone();
+        let mut all = self.trust.addresses().clone();
         let stated = self
             .peers
             .iter()
@@ -1015,19 +850,7 @@ impl Links {
 
     fn insert(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) {
         self.serial += 1;
-        let link = Link {
-            peer,
-            kind,
-            serial: self.serial,
-            remote: None,
-            opened_at: now,
-            last_contact: now,
-            trust: Trust::Unverified,
-            status: None,
-            rejects: false,
-            waiting: None,
-            learner_peer: None,
-        };
+        let link = Link::new(peer, kind, self.serial, now);
         self.links.insert(id, link);
     }
 
@@ -1042,9 +865,10 @@ impl Links {
     pub fn broadcast(&self, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
         for (id, link) in &self.links {
             if link.kind == LinkKind::Election && link.is_up() {
-                let message = match link.trust {
-                    Trust::Unverified | Trust::Trusted => Message::Status(status.clone()),
-                    Trust::Superseded | Trust::Duplicate => Message::Duplicate,
+                let message = if link.is_rejected() {
+                    Message::Duplicate
+                } else {
+                    Message::Status(status.clone())
                 };
                 out.push(ZabOutput::Send { link: *id, message });
             }
@@ -1053,8 +877,7 @@ impl Links {
 
     /// Sends this server's status on one election link, unless its process is rejected.
     pub fn resend(&self, id: LinkId, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
-        let trust = self.links.get(&id).map(|link| link.trust);
-        if matches!(trust, Some(Trust::Unverified | Trust::Trusted)) {
+        if self.links.get(&id).is_some_and(|link| !link.is_rejected()) {
             let message = Message::Status(status.clone());
             out.push(ZabOutput::Send { link: id, message });
         }

@@ -8,6 +8,7 @@ use crate::replication::log::EpochRecord;
 use crate::replication::zab::config::server_file::ServerFile;
 use crate::replication::zab::io::ZabOutput;
 use crate::replication::zab::links::Links;
+use crate::replication::zab::links::OwnEnsemble;
 use crate::replication::zab::links::exclusion::Removals;
 use crate::replication::zab::messages::status::{PeerState, Status};
 use std::collections::BTreeSet;
@@ -129,7 +130,6 @@ impl LocalState {
     pub fn configure_links(&mut self, out: &mut Vec<ZabOutput>) {
         out.push(Update::Deployment(self.config.file.deployment()).into());
         let addresses = self.config.file.addresses(self.configuration());
-        self.links.configure(self.ensemble(), addresses);
         self.membership.relayed_addresses =
             self.config.file.relayed_addresses(self.configuration());
         // Servers recognise their deployment by the addresses that they have in common. A server
@@ -139,8 +139,13 @@ impl LocalState {
         let is_member = self
             .configuration()
             .is_some_and(|last| last.member(self.me()).is_some());
-        self.links.checks_deployment =
-            !(is_member && self.trusts_addresses() && self.config.file.has_wildcard_line());
+        let may_be_outdated =
+            is_member && self.trusts_addresses() && self.config.file.has_wildcard_line();
+        self.links.configure(OwnEnsemble {
+            id: self.ensemble(),
+            addresses,
+            is_distinctive: !may_be_outdated,
+        });
         self.configure_removals();
     }
 
@@ -179,7 +184,7 @@ impl LocalState {
         } else {
             BTreeSet::new()
         };
-        self.links.removals = Removals {
+        let removals = Removals {
             configuration: last.map_or(Zxid::ZERO, |last| last.zxid),
             removed: removed.iter().map(|former| former.server).collect(),
             members,
@@ -187,7 +192,7 @@ impl LocalState {
             reconfig_enabled: file.reconfig_enabled,
             identifies_peers: file.identifies_peers,
         };
-        self.links.former = addresses;
+        self.links.configure_removals(removals, addresses);
         self.is_changed = true;
     }
 
@@ -299,7 +304,7 @@ impl LocalState {
             deployment: file.deployment(),
             addresses: self.membership.relayed_addresses.clone(),
             recognised: self.links.recognised(),
-            configuration: self.links.removals.configuration,
+            configuration: self.links.configuration(),
             excluded: self.links.excluded.iter().copied().collect(),
             has_served: self.membership.has_served_as_member,
         }

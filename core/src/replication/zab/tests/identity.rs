@@ -3,7 +3,7 @@
 use super::cluster::TestCluster;
 use crate::base::problem::DuplicateProcess;
 use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, ProcessId, ServerId};
-use crate::replication::zab::links::Links;
+use crate::replication::zab::links::{Links, OwnEnsemble};
 use crate::replication::zab::message::Message;
 use crate::replication::zab::messages::status::{PeerState, Status};
 use crate::replication::zab::{Zab, ZabInput, ZabOutput};
@@ -73,7 +73,11 @@ impl Follower {
             election: LinkId(0),
             learner: LinkId(0),
         };
-        follower.links.configure(follower.old.ensemble, addresses);
+        follower.links.configure(OwnEnsemble {
+            id: follower.old.ensemble,
+            addresses,
+            is_distinctive: true,
+        });
         follower.reconcile();
         follower.connect(LinkId(1), OLD, follower.old.clone());
         follower.election = follower.answer_dial(OLD, follower.old.clone());
