@@ -94,10 +94,15 @@ impl Pauses {
     /// The part of an interval in which a process that is running now was not paused. A deadline for
     /// something that the process must do counts only that time.
     pub fn running_ns(&self, interval_ns: Range<u64>) -> u64 {
+        interval_ns.end - interval_ns.start - self.paused_ns(interval_ns)
+    }
+
+    /// The rest of that interval.
+    pub fn paused_ns(&self, interval_ns: Range<u64>) -> u64 {
         let Range { start, end } = interval_ns;
         let overlap =
             |pause: &Range<u64>| pause.end.min(end).saturating_sub(pause.start.max(start));
-        end - start - self.ended_ns.iter().map(overlap).sum::<u64>()
+        self.ended_ns.iter().map(overlap).sum()
     }
 
     fn record(&mut self, now_ns: u64, is_paused: bool) {

@@ -57,6 +57,14 @@ pub struct Tenure {
     pub pauses: Vec<Range<u64>>,
 }
 
+impl Tenure {
+    /// For how long the leader has noticed being paused since `start_ns`.
+    pub fn paused_ns(&self, start_ns: u64) -> u64 {
+        let overlap = |pause: &Range<u64>| pause.end.saturating_sub(pause.start.max(start_ns));
+        self.pauses.iter().map(overlap).sum()
+    }
+}
+
 #[derive(Default)]
 pub struct Sessions {
     pub open: BTreeMap<SessionId, Session>,

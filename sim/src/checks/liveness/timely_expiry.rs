@@ -66,6 +66,7 @@ impl Check for TimelyExpiry {
         };
         let ExpiryClock { leader, epoch, .. } = *clock;
         let health = model.health();
+        let pauses = &model.server(leader).process.pauses;
         let is_decided = |id: &SessionId, session: &Session| {
             session.is_closing || sessions.expiring.contains(&(epoch, *id))
         };
@@ -75,9 +76,13 @@ impl Check for TimelyExpiry {
                 .all(|(id, session)| is_decided(id, session));
         let overdue = unresponsive.find(|(id, session)| {
             let is_decided = is_decided(id, session);
+            // A pause that is too short for the leader to notice still delays its last heartbeat.
+            let paused_ns = pauses.paused_ns(session.active_ns..now_ns);
+            let noticed_ns = tenure.paused_ns(session.active_ns);
+            let unnoticed_ns = paused_ns.saturating_sub(noticed_ns);
             let deadline_ns = available_deadline_ns(session, is_decided, tenure, health);
-            deadline_ns.is_some_and(|deadline_ns| deadline_ns < now_ns)
-                || clock.has_missed(session, is_decided, tenure, health)
+            deadline_ns.is_some_and(|deadline_ns| deadline_ns + unnoticed_ns < now_ns)
+                || clock.has_missed(session, is_decided, tenure, health, unnoticed_ns)
         });
         let found = overdue.map(|(id, session)| {
             let what = format!(
@@ -213,14 +218,16 @@ impl ExpiryClock {
         is_decided: bool,
         tenure: &Tenure,
         health: &HealthModel,
+        unnoticed_pauses_ns: u64,
     ) -> bool {
         let start_ns = session.active_ns.max(self.since_ns);
         let overlap = |outage: &Range<u64>| outage.end.saturating_sub(outage.start.max(start_ns));
-        let mut suspended_ns: u64 = tenure.pauses.iter().map(overlap).sum();
+        let mut suspended_ns = tenure.paused_ns(start_ns);
         if suspended_ns > 0 {
             suspended_ns += RECONNECT_TICKS * health.bounds.tick_ms * NS_PER_MS;
         }
         suspended_ns += self.outages_ns.iter().map(overlap).sum::<u64>();
+        suspended_ns += unnoticed_pauses_ns;
         let mut deadline_ns = start_ns + session.timeout_ns_max + suspended_ns;
         if is_decided {
             let Some(available_ns) = health.availability.leader_since else {
@@ -322,6 +329,21 @@ mod tests {
         script.run_s(31);
         script.assert_holds(Invariant::TimelyExpiry);
         script.run_s(30);
+        script.assert_violates(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn pauses_that_the_leader_cannot_notice_suspend_the_timeout_too() {
+        let mut script = abandoned();
+        for _ in 0..30 {
+            script.report_of(1, Fact::Paused(true));
+            script.advance_ms(900);
+            script.report_of(1, Fact::Paused(false));
+            script.hear(1, 2);
+            script.tick();
+        }
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(60);
         script.assert_violates(Invariant::TimelyExpiry);
     }
 
