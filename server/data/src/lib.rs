@@ -578,8 +578,8 @@ fn origin_at(current: Epoch, last: Zxid) -> Origin {
 /// import, must not mistake its own transactions for those of the new one.
 fn epoch_of_import(cfg: &ZooCfg, mut known: Epoch) -> Epoch {
     // If ZooKeeper's files are unreadable or corrupt, no import counts as being after the takeover.
-    if cfg.takes_over
-        && let Ok(before) = takeover::last_epoch_before(cfg)
+    // `gamekeeper.takeover` may be set only after a manual import, so it decides nothing here.
+    if let Ok(before) = takeover::last_epoch_before(cfg)
         && before.0 < EPOCH_MAX
     {
         known = known.max(before);

@@ -156,7 +156,8 @@ fn report_missing_data(cfg: &ZooCfg) -> anyhow::Result<()> {
         bail!("{problem}. If the data is lost, follow docs/operating/restore.md");
     }
     warn!(
-        "{problem}. If the data is lost, this server can fetch it once the other voters have a leader"
+        "{problem}. If the data is lost, this server can fetch it once the other voters have a leader, \
+         provided that gamekeeper.takeover is still set"
     );
     Ok(())
 }
