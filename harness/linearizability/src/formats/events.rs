@@ -399,7 +399,7 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
         Some([b' ', b'-', b' ', rest @ ..] | [b':', b' ', rest @ ..] | [b' ', rest @ ..]) => rest,
         _ => return Ok(None),
     };
-    let mut words = rest.split(u8::is_ascii_whitespace);
+    let mut words = rest.trim_ascii_start().split(u8::is_ascii_whitespace);
     let process = words.next().unwrap_or_default();
     let kind = words.find(|word| !word.is_empty());
     let is_number = !process.is_empty() && process.iter().all(u8::is_ascii_digit);

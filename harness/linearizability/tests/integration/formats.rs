@@ -257,6 +257,7 @@ fn failed_cas_with_an_error_says_nothing_about_the_register() {
         "jepsen.util: ",
         "jepsen.print: ",
         "jepsen.print ",
+        "jepsen.util -  ",
     ] {
         let is_valid = |error: &str| {
             let failure = format!("1\t:fail\t:cas\t[1 2]{error}");
