@@ -22,7 +22,7 @@ impl KnownAddresses {
         known.map_or_else(Vec::new, |known| known.addrs.clone())
     }
 
-    pub(super) fn set(&self, peer: ServerId, name: &Arc<str>, addrs: Vec<SocketAddr>) {
+    pub(crate) fn set(&self, peer: ServerId, name: &Arc<str>, addrs: Vec<SocketAddr>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let name = name.clone();
         all.insert(peer, Resolved { name, addrs });

@@ -57,7 +57,7 @@ pub(crate) async fn within<R: Runtime, T>(
 }
 
 /// Handles a dialled link: connects, exchanges hellos, then reads messages until the link ends.
-/// `name` is resolved only if `resolved` is empty.
+/// `name` is resolved, and the cache is used or changed, only if `resolved` is empty.
 pub(crate) async fn dial<R: Runtime>(
     shared: Arc<Shared<R>>,
     permit: ReadPermit,
@@ -76,13 +76,10 @@ pub(crate) async fn dial<R: Runtime>(
     let config = &shared.config;
     let connecting = async {
         if resolved.is_empty() {
-            return connect(runtime, config, known, hello, &name, refresh).await;
+            connect(runtime, config, known, hello, &name, refresh).await
+        } else {
+            connect_to_any(runtime, config, hello, &name, &mut resolved).await
         }
-        let halves = connect_to_any(runtime, config, hello, &name, &mut resolved).await?;
-        if !known.get(peer, &name).contains(&halves.remote) {
-            known.set(peer, &name, resolved);
-        }
-        Ok(halves)
     };
     let Established {
         read,

@@ -519,6 +519,7 @@ impl Cluster {
                 }
                 Output::ClientPause { .. }
                 | Output::Resolve { .. }
+                | Output::RememberAddress { .. }
                 | Output::PeerAddresses(_)
                 | Output::OpenClientPort
                 | Output::Listen(_) => {}

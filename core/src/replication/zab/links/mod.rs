@@ -410,7 +410,9 @@ impl Links {
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
             dialler.listed = Some(process);
-            dialler.listed_at = link.ip();
+            if std::mem::replace(&mut dialler.listed_at, link.ip()) != link.ip() {
+                dialler.recheck.forget_answer_without(link.ip());
+            }
             let dialled = dialler
                 .link
                 .as_ref()
@@ -564,9 +566,13 @@ impl Links {
             dialler.challenger = Some((link, name));
             return Vec::new();
         }
+        if let Some((outdated, _)) = self.diallers[&server].challenger {
+            self.close(outdated, now, out);
+        }
         if self.dialled_peer(server).is_none() {
             return Vec::new();
         }
+        self.remember_address(server, out);
         let is_named = |link: &Link| {
             link.ip()
                 .is_some_and(|ip| ip != trusted && ips.contains(&ip))
@@ -603,6 +609,21 @@ impl Links {
         }
         if let Some((former, _)) = former {
             self.close(former, now, out);
+        }
+        self.remember_address(server, out);
+    }
+
+    /// Ensures that no later dial falls back to the address of a rejected process.
+    fn remember_address(&self, peer: ServerId, out: &mut Vec<ZabOutput>) {
+        if let Some((link, address)) = self.diallers[&peer].link.clone()
+            && let Some(remote) = self.links[&link].remote
+        {
+            let remember = Output::RememberAddress {
+                peer,
+                address,
+                remote,
+            };
+            out.push(remember.into());
         }
     }
 
@@ -656,7 +677,7 @@ impl Links {
         for id in accepted {
             let link = self.links.get_mut(&id).expect("just seen");
             match self.trust.compare(link, dialled, serial, is_excluded) {
-                Comparison::Settled => {}
+                Comparison::Keep => {}
                 Comparison::Redial => return self.redial(server, now, out),
                 Comparison::Reject => {
                     let message = Message::Duplicate;

@@ -1,16 +1,17 @@
 //! Schedules the lookups of a peer's name while two processes claim its server id.
 
+use super::link::ip_of;
 use crate::base::{LinkId, Mono};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The interval between two lookups. It also precedes the first one, by when a process that is alive
 /// has sent its status.
 const INTERVAL_TICKS: u64 = 2;
 
-/// Each change of the trusted process doubles the interval, at most this often. Name servers that
-/// disagree would otherwise cause an election every few ticks.
-const DOUBLINGS_MAX: u32 = 4;
+/// Each change of the trusted process after the first doubles the interval, at most this often. Name
+/// servers that disagree would otherwise cause an election every few ticks.
+const DOUBLINGS_MAX: u32 = 2;
 
 /// A successful lookup.
 #[derive(Clone, Debug)]
@@ -39,7 +40,8 @@ impl Recheck {
         tick_ms: u64,
         now: Mono,
     ) -> Option<Arc<str>> {
-        let interval_ms = (INTERVAL_TICKS * tick_ms) << self.changes;
+        let doublings = self.changes.saturating_sub(1).min(DOUBLINGS_MAX);
+        let interval_ms = (INTERVAL_TICKS * tick_ms) << doublings;
         let next_at = *self.next_at.get_or_insert(now.plus_ms(interval_ms));
         if now < next_at || self.pending.is_some() {
             return None;
@@ -63,7 +65,13 @@ impl Recheck {
 
     /// Records that an answer has led to another process.
     pub fn record_change(&mut self) {
-        self.changes = (self.changes + 1).min(DOUBLINGS_MAX);
+        self.changes = self.changes.saturating_add(1);
+    }
+
+    /// Forgets an answer that lacks `ip`, to which a later dial's own lookup has led.
+    pub fn forget_answer_without(&mut self, ip: Option<IpAddr>) {
+        let has_ip = |answer: &Answer| answer.addresses.iter().any(|a| Some(ip_of(a)) == ip);
+        self.latest.take_if(|answer| !has_ip(answer));
     }
 
     pub fn latest(&self) -> Option<&Answer> {

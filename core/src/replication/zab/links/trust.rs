@@ -7,7 +7,7 @@
 //! * While the id is disputed, a fresh answer decides whether that link still leads to the name
 //!   ([`Recheck`](super::recheck::Recheck)). A lookup that fails decides nothing.
 //! * Without such a link, a process that has dialled in is trusted once a dial has failed, because the
-//!   member may have moved. A known duplicate is not.
+//!   member may have moved. A known duplicate is not, and neither is a later process on its host.
 //!
 //! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
 //! server addresses have no entry in common therefore ignore each other until each has responded at
@@ -18,6 +18,7 @@ use crate::base::{Addresses, EnsembleId, LinkId, Mono, ProcessId, ServerId};
 use crate::replication::zab::config::ZabConfig;
 use crate::replication::zab::messages::status::Status;
 use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// How many duplicate processes are remembered.
@@ -38,7 +39,7 @@ pub struct OwnEnsemble {
 /// What follows from comparing an inbound process with the one that this server has dialled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Comparison {
-    Settled,
+    Keep,
     /// The peer may have restarted, and the dialled link may be dead.
     Redial,
     /// The inbound process has just been superseded.
@@ -55,6 +56,9 @@ pub(super) struct Trust {
     /// Known duplicates: processes that used a peer's server id while another process responded at
     /// that peer's address. A duplicate is trusted again only once it responds at that address.
     duplicates: VecDeque<ProcessId>,
+    /// The addresses from which duplicates that were alive have connected, so that a restart does not
+    /// end their rejection.
+    duplicate_hosts: VecDeque<(ServerId, IpAddr)>,
     /// For each server, the last time that a link was closed because the two ends had no address in
     /// common.
     unrecognised: BTreeMap<ServerId, Mono>,
@@ -71,6 +75,7 @@ impl Trust {
                 is_distinctive: true,
             },
             duplicates: VecDeque::new(),
+            duplicate_hosts: VecDeque::new(),
             unrecognised: BTreeMap::new(),
         }
     }
@@ -165,7 +170,7 @@ impl Trust {
     /// The standing of the link `id` after `status` has arrived on it. `can_verify` is false if this
     /// server knows no address of the peer.
     pub fn judge(
-        &self,
+        &mut self,
         id: LinkId,
         link: &Link,
         status: &Status,
@@ -178,10 +183,13 @@ impl Trust {
                 Standing::Unverified
             }
             _ if id.is_dialled() => Standing::Trusted,
-            Standing::Superseded => Standing::Duplicate,
-            Standing::Unverified if self.duplicates.contains(&status.process) => {
-                Standing::Superseded
+            Standing::Superseded => {
+                if let Some(ip) = link.ip() {
+                    remember(&mut self.duplicate_hosts, (link.peer, ip));
+                }
+                Standing::Duplicate
             }
+            Standing::Unverified if self.is_known_duplicate(link, status) => Standing::Superseded,
             Standing::Unverified if !can_verify || is_overdue => Standing::Trusted,
             standing @ (Standing::Unverified | Standing::Trusted | Standing::Duplicate) => standing,
         }
@@ -190,10 +198,15 @@ impl Trust {
     /// Trusts a link's process although it has not responded at its address, unless it is a known
     /// duplicate.
     pub fn presume(&self, link: &mut Link) {
-        let process = link.status.as_ref().map(|status| status.process);
-        if process.is_some_and(|process| !self.duplicates.contains(&process)) {
+        let status = link.status.as_ref();
+        if status.is_some_and(|status| !self.is_known_duplicate(link, status)) {
             link.standing = Standing::Trusted;
         }
+    }
+
+    fn is_known_duplicate(&self, link: &Link, status: &Status) -> bool {
+        let is_host = |ip| self.duplicate_hosts.contains(&(link.peer, ip));
+        self.duplicates.contains(&status.process) || link.ip().is_some_and(is_host)
     }
 
     /// Compares the process on an inbound `link` with the one that has responded on the dialled link
@@ -206,19 +219,22 @@ impl Trust {
         is_excluded: bool,
     ) -> Comparison {
         let Some(status) = &link.status else {
-            return Comparison::Settled;
+            return Comparison::Keep;
         };
         if status.process == dialled {
             link.standing = Standing::Trusted;
             self.duplicates.retain(|process| *process != dialled);
-            return Comparison::Settled;
+            // Behind NAT, the member and a duplicate may connect from the same address.
+            self.duplicate_hosts
+                .retain(|(server, ip)| *server != link.peer || Some(*ip) != link.ip());
+            return Comparison::Keep;
         }
         if self.is_other_ensemble(status) {
             link.standing = Standing::Unverified;
-            return Comparison::Settled;
+            return Comparison::Keep;
         }
         if link.is_rejected() {
-            return Comparison::Settled;
+            return Comparison::Keep;
         }
         if link.serial > dialled_serial {
             link.standing = Standing::Unverified;
@@ -227,10 +243,7 @@ impl Trust {
         link.standing = Standing::Superseded;
         // An excluded server could have sent the process id of a member.
         if !is_excluded {
-            if self.duplicates.len() == DUPLICATES_MAX {
-                self.duplicates.pop_front();
-            }
-            self.duplicates.push_back(status.process);
+            remember(&mut self.duplicates, status.process);
         }
         Comparison::Reject
     }
@@ -271,6 +284,14 @@ impl Trust {
         });
         peers
     }
+}
+
+fn remember<T: PartialEq>(known: &mut VecDeque<T>, duplicate: T) {
+    known.retain(|other| *other != duplicate);
+    if known.len() == DUPLICATES_MAX {
+        known.pop_front();
+    }
+    known.push_back(duplicate);
 }
 
 /// True if a duplicate leads with a copy of this process's disk. Both have one vote, so the servers

@@ -613,6 +613,7 @@ impl TestCluster {
             }
             Output::Event(_)
             | Output::Resolve { .. }
+            | Output::RememberAddress { .. }
             | Output::PeerAddresses(_)
             | Output::OpenClientPort
             | Output::Listen(_) => {}

@@ -122,6 +122,16 @@ impl Follower {
         })
     }
 
+    fn take_remembered(&mut self) -> Option<SocketAddr> {
+        let remembered = |output: &ZabOutput| match output {
+            ZabOutput::Out(Output::RememberAddress { remote, .. }) => Some(*remote),
+            _ => None,
+        };
+        let last = self.out.iter().rev().find_map(remembered);
+        self.out.retain(|output| remembered(output).is_none());
+        last
+    }
+
     fn answer_dial(&mut self, host: u8, status: Arc<Status>) -> LinkId {
         let (link, _) = self.take_dial().expect("it dials");
         self.connect(link, host, status);
@@ -178,6 +188,10 @@ fn a_hanging_lookup_a_failed_one_and_an_answer_with_the_trusted_address_change_n
     let mut follower = Follower::new().with_duplicate();
     for hosts in [&[][..], &[OLD], &[NEW, OLD]] {
         assert_eq!(follower.resolve_to(hosts), []);
+        assert_eq!(
+            follower.take_remembered(),
+            (!hosts.is_empty()).then(|| address(OLD))
+        );
         assert_eq!(follower.out, []);
     }
     assert!(follower.await_lookup().is_some());
@@ -204,12 +218,42 @@ fn a_fresh_answer_moves_the_election_link_and_the_next_one_ends_the_learner_link
     assert!(follower.warning().ends_with("stop the process at 10.0.0.3"));
     follower.answer_dial(NEW, follower.new.clone());
     assert_eq!(follower.trusted(), Some(follower.new.process));
+    assert_eq!(follower.take_remembered(), Some(address(NEW)));
     follower.receive(LinkId(1), follower.old.clone());
 
     assert_eq!(follower.resolve_to(&[OLD, NEW]), []);
     assert!(!follower.warning().contains("stop the process at"));
     assert_eq!(follower.resolve_to(&[NEW]), [follower.learner]);
     assert!(follower.warning().ends_with("stop the process at 10.0.0.3"));
+}
+
+#[test]
+fn a_duplicate_stays_rejected_if_it_restarts_while_the_member_is_unreachable() {
+    let mut follower = Follower::new().with_duplicate();
+    for link in [LinkId(1), LinkId(2), follower.election] {
+        follower.links.down(link, follower.now);
+    }
+    let restarted = Status {
+        process: ProcessId::new(0x9a),
+        ..(*follower.new).clone()
+    };
+    follower.connect(LinkId(3), NEW, restarted.into());
+    let (redial, _) = follower.take_dial().expect("it redials");
+    follower.links.down(redial, follower.now);
+    follower.reconcile();
+    assert_eq!(follower.trusted(), None);
+}
+
+#[test]
+fn the_warning_drops_an_answer_that_a_later_dial_has_overtaken() {
+    let mut follower = Follower::new().with_duplicate();
+    follower.resolve_to(&[OLD]);
+    follower.links.down(follower.election, follower.now);
+    follower.now = follower.now.plus_ms(TICK_MS);
+    follower.reconcile();
+    follower.answer_dial(NEW, follower.new.clone());
+    follower.receive(LinkId(1), follower.old.clone());
+    assert!(follower.warning().contains("Stop neither process"));
 }
 
 #[test]
