@@ -7,8 +7,8 @@ use gamekeeper_io::simulated::Key;
 use gamekeeper_io::time::NS_PER_MS;
 use std::collections::BTreeMap;
 
-/// How the name servers respond.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// How the name servers respond, ordered from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Lookups {
     #[default]
     Prompt,

@@ -65,7 +65,8 @@ pub fn verdict_of(
     }
     // Such a run has skipped its final reads, so it could hide a lost write.
     let findings = pipeline.findings();
-    if findings.was_exempt(Invariant::Convergence, Exemption::TimingConditions) {
+    let has_stalled = |invariant| findings.was_exempt(invariant, Exemption::TimingConditions);
+    if has_stalled(Invariant::Convergence) || has_stalled(Invariant::TwinIsReplaced) {
         let why = "the ensemble did not recover in time, but the scenario is far outside the timing \
                    conditions; raise `timing.tick_ms`, or use faster links and disks";
         return Verdict::Unknown { why: why.into() };

@@ -12,6 +12,7 @@ use super::hosts::{Machine, WorldBuilder};
 use super::stream::Stream;
 use crate::model::observation::{Fact, TwinOutcome, TwinProcess};
 use crate::model::servers::ServerModel;
+use crate::scenario::election_ms_max;
 use crate::setup::config::{self, CLIENT_PORT, name_lag_ms_max};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::base::ServerId;
@@ -25,7 +26,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
-const KIND: &str = "twin";
+pub(super) const KIND: &str = "twin";
 const POLL_MS: u64 = 20;
 /// For how many ticks the servers keep running after they have settled, which reveals endless elections.
 const QUIET_TICKS: u64 = 10;
@@ -66,6 +67,8 @@ struct TwinPhase<'a> {
     rng: RandomStream,
     /// The running machines that the names resolve to, or will. The last one is the replacement.
     named: Vec<Node>,
+    /// The machine that stands for each server id in the scenario's network, from server 1 on.
+    sites: Vec<HostId>,
     voters: usize,
     unverified: Unverified,
     clients: u8,
@@ -77,6 +80,7 @@ pub(super) async fn run(main: &WorldBuilder, hosts: &[HostId], path: &str) {
         main,
         rng: fork(main.scenario.seed, "twin"),
         named: Vec::new(),
+        sites: hosts.to_vec(),
         voters: main.stream.model().deployment().desired.voters.len(),
         unverified: Unverified::default(),
         clients: 0,
@@ -106,11 +110,21 @@ impl TwinPhase<'_> {
                 let ip = IpAddr::from([10, 5, 0, server.0 as u8]);
                 let image = world.disk(*host).image();
                 let node = add_node(&builder, server, format!("pod{server}"), ip, image);
+                self.place(&node);
                 self.named.push(node);
             }
         }
+        self.main.scenario.set_clocks(world, &self.sites);
         self.named.iter().for_each(|node| world.start(node.host));
         self.wait(|| self.have_joined()).await
+    }
+
+    /// Gives a machine the links that the scenario describes for its server id.
+    fn place(&mut self, node: &Node) {
+        let main = self.main;
+        self.sites[usize::from(node.server.0) - 1] = node.host;
+        main.scenario.set_latencies(&main.world, &self.sites, &[]);
+        main.set_bandwidths(&self.sites);
     }
 
     async fn replace_voter(&mut self, path: &str) -> TwinOutcome {
@@ -198,7 +212,7 @@ impl TwinPhase<'_> {
         }
     }
 
-    fn start_replacement(&self, old: &Node, lag_ms_max: u64) -> Node {
+    fn start_replacement(&mut self, old: &Node, lag_ms_max: u64) -> Node {
         let world = &self.main.world;
         let mut deployment = old.stream.model().deployment().clone();
         deployment.update_file(old.server);
@@ -212,6 +226,7 @@ impl TwinPhase<'_> {
             ip,
             DiskImage::default(),
         );
+        self.place(&node);
         // The new machine has taken the name for all hosts, so give it back before it moves.
         world.set_alias(&name, Some(old.host));
         world.move_alias(&name, Some(node.host), lag_ms_max);
@@ -253,7 +268,10 @@ impl TwinPhase<'_> {
 
     /// Waits for at most the time of a recovery. Returns true once `is_done` does.
     async fn wait(&self, is_done: impl Fn() -> bool) -> bool {
-        for _ in 0..self.main.scenario.phases.recovery_ms / POLL_MS {
+        let scenario = &self.main.scenario;
+        // The replacement must start, the names must be checked again, and a leader must be elected.
+        let least_ms = 3 * election_ms_max(&scenario.settings.timing);
+        for _ in 0..scenario.phases.recovery_ms.max(least_ms) / POLL_MS {
             if is_done() {
                 return true;
             }

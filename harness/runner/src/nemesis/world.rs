@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 const CORRUPT_PERMILLE: u64 = 50;
 /// How long glibc waits for one name server, with its retry.
 const RESOLVER_TIMEOUT_MS: u64 = 10_000;
+/// The longest lookup while the name servers are slow, but respond.
+const SLOW_LOOKUP_MS: u64 = 1_000;
 /// Maximum number of bytes that remain free when a disk becomes full.
 const SPARE_BYTES_MAX: u64 = 2048;
 
@@ -72,6 +74,8 @@ pub struct WorldFaultInjector<F> {
     latencies: BTreeMap<u16, u64>,
     /// Disk images for a later rollback.
     images: BTreeMap<u16, DiskImage>,
+    /// The outages in effect. The worst one decides.
+    name_outages: Vec<Lookups>,
 }
 
 impl<F: ServerFaults> WorldFaultInjector<F> {
@@ -91,6 +95,7 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
             drifts,
             latencies: BTreeMap::new(),
             images: BTreeMap::new(),
+            name_outages: Vec::new(),
         }
     }
 
@@ -196,13 +201,16 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             (Condition::DiskFull(server), false) => self.disk(server).set_space(None),
             (Condition::DiskStuck(server), on) => self.disk(server).set_stuck(on),
             (Condition::NameOutage { hangs, succeeds }, on) => {
-                world.set_lookups(match (on, succeeds, hangs) {
-                    (false, ..) => Lookups::Prompt,
-                    (true, true, true) => Lookups::Slow(RESOLVER_TIMEOUT_MS),
-                    (true, true, false) => Lookups::Slow(1_000),
-                    (true, false, true) => Lookups::Failing(RESOLVER_TIMEOUT_MS),
-                    (true, false, false) => Lookups::Failing(1),
-                });
+                let lookups = match (succeeds, hangs) {
+                    (true, true) => Lookups::Slow(RESOLVER_TIMEOUT_MS),
+                    (true, false) => Lookups::Slow(SLOW_LOOKUP_MS),
+                    (false, true) => Lookups::Failing(RESOLVER_TIMEOUT_MS),
+                    (false, false) => Lookups::Failing(1),
+                };
+                self.name_outages.retain(|other| *other != lookups);
+                self.name_outages.extend(on.then_some(lookups));
+                let worst = self.name_outages.iter().max();
+                world.set_lookups(worst.copied().unwrap_or_default());
             }
             (Condition::Armed(server, point), on) => {
                 self.server_faults.arm(server, on.then_some(point));

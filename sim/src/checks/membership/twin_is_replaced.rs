@@ -31,10 +31,14 @@ impl Check for TwinIsReplaced {
                 let what = format!("the acknowledged znode {path} is missing from the final tree");
                 (ExemptionSet::NONE, Some(what))
             }
-            None => {
-                let exemptions = model.health().bounds.progress_exemption();
-                (exemptions, find_stall(outcome).map(String::from))
-            }
+            // Only a stall needs the exemption, which makes the verdict `unknown`.
+            None => match find_stall(outcome) {
+                Some(what) => (
+                    model.health().bounds.progress_exemption(),
+                    Some(what.into()),
+                ),
+                None => (ExemptionSet::NONE, None),
+            },
         };
         let found = failure.map(|what| explain(what, outcome));
         findings.forbid_unless(Invariant::TwinIsReplaced, exemptions, found);

@@ -174,7 +174,16 @@ impl Conductor {
         }
         self.may_wait = false;
         self.awaited = None;
-        if self.stream.is_violated() || !self.run_incident().await {
+        if self.stream.is_violated() {
+            return;
+        }
+        if !self.run_incident().await {
+            if self.scenario.settings.operator.twin {
+                self.stream.report(Fact::Skipped {
+                    kind: twin::KIND,
+                    reason: "the ensemble has not outlived a storage incident",
+                });
+            }
             return;
         }
         let Some(mut survivors) = self.heal().await else {
