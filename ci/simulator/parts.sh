@@ -22,7 +22,7 @@ run_zab() {
     local test=(cargo test --profile checked --quiet --locked -p gamekeeper-core --lib --) names searches
     ZAB_SEEDS=$(seed_range 0 10000 1) step zab "${test[@]}" random_runs
     # ci/check.sh runs the searches that are not ignored.
-    names=$("${test[@]}" --ignored --list zab::tests::every_order | grep -o '^[^ ]*[^: ]')
+    names=$("${test[@]}" --ignored --list zab::tests::every_ | grep -o '^[^ ]*[^: ]')
     mapfile -t searches <<<"$names"
     step searches "${test[@]}" --ignored --show-output --exact "${searches[@]:0:$(scaled ${#searches[@]} 1)}"
 }

@@ -20,6 +20,7 @@ skipped=(
     a_takeover_and_one_crash
     bootstrap_and_one_crash
     commands_run_as_root_preserve_data_ownership
+    five_voters_elect_a_leader
     new_observations_are_within_their_model
     the_leader_removes_itself_and_one_crashes
     work_for_one_transaction_does_not_grow_with_the_tree

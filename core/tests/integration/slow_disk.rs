@@ -72,13 +72,18 @@ fn a_leader_slows_writes_from_half_of_its_cap_until_it_steps_down() {
     assert_eq!(c.server(leader).memory().usage()[Use::Replication], 0);
 }
 
-/// Writes for 8 s, while the leader's disk completes a batch in every interval. Returns true if the
+/// Writes for `for_ms`, while the leader's disk completes a batch in every interval. Returns true if the
 /// leader still leads.
-fn leads_with_slow_disk(interval_ms: u64, writes_per_interval: i32, loses_follower: bool) -> bool {
+fn leads_with_slow_disk(
+    for_ms: u64,
+    interval_ms: u64,
+    writes_per_interval: i32,
+    loses_follower: bool,
+) -> bool {
     let (mut c, leader, _) = with_paused_disk(true);
     let followers = c.others(leader);
     let conn = c.connect(followers[0]).0;
-    for round in 0..8000 / interval_ms {
+    for round in 0..for_ms / interval_ms {
         write_for(&mut c, followers[0], conn, writes_per_interval, interval_ms);
         if c.leader() != Some(leader) {
             assert_eq!(c.server(leader).clients().conns().len(), 0);
@@ -98,25 +103,31 @@ fn leads_with_slow_disk(interval_ms: u64, writes_per_interval: i32, loses_follow
 }
 
 #[test]
-fn a_leader_steps_down_when_its_slow_disk_is_sync_limit_behind() {
-    assert!(leads_with_slow_disk(2000, 5, false));
-    assert!(!leads_with_slow_disk(2000, 50, false));
+fn a_leader_steps_down_when_its_slow_disk_is_two_sync_limits_behind() {
+    assert!(leads_with_slow_disk(8000, 2000, 50, false));
+    assert!(!leads_with_slow_disk(20_000, 2000, 50, false));
+}
+
+/// An entry waits for up to two such fsyncs, which is longer than `syncLimit`.
+#[test]
+fn a_leader_stays_while_each_fsync_takes_less_than_sync_limit() {
+    assert!(leads_with_slow_disk(20_000, 4000, 5, false));
 }
 
 #[test]
 fn a_leader_steps_down_when_its_disk_has_slowed_writes_for_sync_limit() {
-    assert!(!leads_with_slow_disk(100, 30, false));
+    assert!(!leads_with_slow_disk(8000, 100, 30, false));
 }
 
 #[test]
 #[ignore = "slow: cargo test --workspace -- --ignored a_leader_with_a_fast_but_saturated_disk_stays"]
 fn a_leader_with_a_fast_but_saturated_disk_stays() {
-    assert!(leads_with_slow_disk(10, 16, false));
+    assert!(leads_with_slow_disk(8000, 10, 16, false));
 }
 
 #[test]
 fn a_leader_stays_while_the_quorum_needs_its_slow_disk() {
-    assert!(leads_with_slow_disk(2000, 100, true));
+    assert!(leads_with_slow_disk(8000, 2000, 100, true));
 }
 
 #[test]

@@ -67,8 +67,7 @@ impl DiskLag {
         {
             self.commits.push_back((committed, now));
         }
-        let lag_bytes = self.proposed_bytes - self.durable_bytes;
-        if self.behind_since.is_none() || lag_bytes < config.limits.unpaced_lag_bytes() {
+        if self.behind_since.is_none() || !self.is_pacing(config) {
             self.behind_since = self.commits.front().map(|(_, at)| *at);
         }
     }
@@ -89,12 +88,25 @@ impl DiskLag {
         Some(limit_bytes)
     }
 
-    /// True if the disk has been behind for `syncLimit`. A disk that writes the whole lag within a
-    /// leader timeout is only saturated, as the next leader's would be, so load causes no elections.
+    /// True if the disk has been behind for `syncLimit` and slows the writes down. Otherwise the leader
+    /// stays for as long as a write may take, because it cannot tell whether its followers could elect
+    /// one of themselves.
+    ///
+    /// A disk that writes the whole lag within a leader timeout is only saturated, as the next leader's
+    /// would be, so load causes no elections.
     pub fn is_overdue(&self, config: &ZabConfig, now: Mono) -> bool {
+        let limit_ms = if self.is_pacing(config) {
+            config.sync_limit_ms()
+        } else {
+            config.write_ms_max()
+        };
         let oldest = self.commits.front();
-        self.behind_ms(now) >= config.sync_limit * config.tick_ms
+        self.behind_ms(now) >= limit_ms
             && oldest.is_some_and(|(_, at)| now.ms_since(*at) >= config.leader_timeout_ms())
+    }
+
+    fn is_pacing(&self, config: &ZabConfig) -> bool {
+        self.proposed_bytes - self.durable_bytes >= config.limits.unpaced_lag_bytes()
     }
 
     fn behind_ms(&self, now: Mono) -> u64 {

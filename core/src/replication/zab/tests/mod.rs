@@ -9,6 +9,7 @@ mod schedule;
 mod boot;
 mod disk_faults;
 mod every_order;
+mod every_timing;
 mod failure_detector;
 mod history;
 mod identity;
