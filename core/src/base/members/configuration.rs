@@ -118,7 +118,7 @@ impl Configuration {
     /// share a replica.
     ///
     /// In etcd: `confchange.Changer`, and the check of `pendingConfIndex`.
-    pub fn may_follow(&self, last: &Configuration, committed: &Configuration) -> bool {
+    pub fn may_succeed(&self, last: &Configuration, committed: &Configuration) -> bool {
         if self.has_same_voters(last) {
             return true;
         }
@@ -246,7 +246,7 @@ impl Configuration {
     }
 
     /// True if the replica is a voter. In a joint configuration, it must be on both sides.
-    pub fn is_settled_voter(&self, replica: ReplicaId) -> bool {
+    pub fn is_full_voter(&self, replica: ReplicaId) -> bool {
         self.sides().all(|members| has_voter(members, replica))
     }
 
@@ -618,7 +618,7 @@ mod tests {
         let successors = |last: &Quorums, committed: &Quorums| {
             Vec::from_iter(all.iter().filter(|next| {
                 next.configuration
-                    .may_follow(&last.configuration, &committed.configuration)
+                    .may_succeed(&last.configuration, &committed.configuration)
             }))
         };
         for committed in &all {
@@ -631,7 +631,7 @@ mod tests {
                     committed.assert_intersect(second);
                     // A longer chain therefore has no other voters than these.
                     let base = &committed.configuration;
-                    assert!(second.configuration.may_follow(base, base));
+                    assert!(second.configuration.may_succeed(base, base));
                     // Another leader may have continued `committed` with any of the others.
                     for other in &firsts {
                         other.assert_intersect(second);
@@ -649,12 +649,12 @@ mod tests {
             level: FeatureLevel(7),
             ..joint.clone()
         };
-        assert!(raised.may_follow(&joint, &old));
-        assert!(!joint.finished().may_follow(&raised, &old));
-        assert!(joint.finished().may_follow(&raised, &joint));
+        assert!(raised.may_succeed(&joint, &old));
+        assert!(!joint.finished().may_succeed(&raised, &old));
+        assert!(joint.finished().may_succeed(&raised, &joint));
         let observed = configuration(3, 2);
-        assert!(observed.may_follow(&old, &old));
-        assert!(joint.may_follow(&observed, &old));
+        assert!(observed.may_succeed(&old, &old));
+        assert!(joint.may_succeed(&observed, &old));
     }
 
     #[test]

@@ -194,7 +194,7 @@ impl History {
     }
 
     /// The last configuration in the log, if it is delivered, so that none is in flight.
-    pub fn settled_configuration(&self) -> Option<&Configuration> {
+    pub fn last_configuration_if_delivered(&self) -> Option<&Configuration> {
         if self.undelivered.is_empty() {
             self.configuration()
         } else {

@@ -26,6 +26,8 @@
 //! 4. The history of an established epoch contains everything that was delivered in earlier epochs.
 //! 5. All servers deliver prefixes of one sequence, and never truncate a delivered transaction.
 //! 6. A server uses the last configuration in its log, whether or not it is committed.
+//! 7. The voters change only once the previous change is committed, and the last incoming voters remain a
+//!    side (`Configuration::may_succeed`).
 //!
 //! The others serve invariant 4. An entry that epoch E commits is durable on a quorum whose current epoch
 //! is E (`Leader::try_commit`, `Leader::establish`). A later leader has a promise from one of these voters,
@@ -35,11 +37,14 @@
 //!
 //! The induction covers every leader that begins to synchronise, whether or not it becomes established.
 //!
-//! The voters change only once the previous change is committed, and the last incoming voters remain a side
-//! (`Configuration::may_follow`). The quorums of a committed configuration and of its successors therefore
-//! overlap. A candidate may lack a change that is committed, and then need not meet the latest quorums. But
-//! that change was first committed with a majority of the candidate's own incoming voters, so the candidate
-//! needs a promise from one of them, and finds that voter ahead.
+//! By invariant 7, the quorums of a committed configuration and of its successors overlap. A candidate may
+//! lack a change that is committed, and then need not meet the latest quorums. But that change was first
+//! committed with a majority of the candidate's own incoming voters, so the candidate needs a promise from one
+//! of them, and finds that voter ahead.
+//!
+//! For example, {1, 2, 3} becomes {3, 4, 5} through the joint configuration of both. If {3, 4, 5} were
+//! proposed before the joint one is committed, 4 and 5 could elect a leader with it, while 1 and 2, which
+//! have seen neither, elect another.
 //!
 //! The argument concerns one ensemble id. It assumes that peers follow the protocol, that an interrupted
 //! truncation or installation keeps the common prefix (see `log`), and that no disk returns undetected to an

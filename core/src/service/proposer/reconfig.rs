@@ -96,7 +96,7 @@ impl Reconfigs {
         };
         if !roles.has_majority(|id| self.synced.contains_key(&id) || returns(id)) {
             Err(ErrorCode::NewConfigNoQuorum)
-        } else if !joint.may_follow(current, applied) {
+        } else if !joint.may_succeed(current, applied) {
             if applied.is_joint() {
                 // Only after all checks, because the caller reports `NoAuth` for any draft.
                 Ok(Draft::Later)

@@ -26,12 +26,12 @@ impl Leader {
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "the proposal has an unexpected zxid");
         if let Ok(Some(configuration)) = entry.configuration() {
-            // Invariant 6. Every configuration but an ensemble's first passes here. The service drafts
+            // Invariant 7. Every configuration but an ensemble's first passes here. The service drafts
             // from the same two configurations, because it has applied all that is delivered.
             let last = local.expect_configuration();
             let committed = local.history.last_delivered_configuration();
             assert!(
-                committed.is_some_and(|committed| configuration.may_follow(last, committed)),
+                committed.is_some_and(|committed| configuration.may_succeed(last, committed)),
                 "{configuration:?} may not follow {last:?} while {committed:?} is committed"
             );
         }

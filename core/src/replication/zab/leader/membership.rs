@@ -1,6 +1,6 @@
 //! Decides when an established leader begins to serve, and when it proposes a configuration.
 //!
-//! [`Configuration::may_follow`] says which configuration may follow which, and `Leader::propose` asserts
+//! [`Configuration::may_succeed`] says which configuration may follow which, and `Leader::propose` asserts
 //! it. Three sources draft configurations: this module, [`upgrade`](super::upgrade), and
 //! `service::proposer::reconfig` for clients. The service orders them, and drops a draft whose predecessor
 //! is no longer the last configuration. Admission and the trial only delay a change, for the sake of liveness.
@@ -51,10 +51,10 @@ impl Leader {
         for server in stalled.chain(self.is_disk_stalled.then(|| local.me())) {
             healthy.remove(&server);
         }
-        // Invariant 6. Only the quorums of consecutive configurations overlap, so the leader's
+        // Invariant 7. Only the quorums of consecutive configurations overlap, so the leader's
         // draft waits for the commit of the last. The epoch must be established too, or an earlier
         // leader's competing configuration could still win (the Raft membership bug of 2015).
-        if let Some(current) = local.history.settled_configuration() {
+        if let Some(current) = local.history.last_configuration_if_delivered() {
             if !current.is_voter(local.replica()) {
                 return Transition::Elect(StepDown::LeaderIsNoVoter);
             }

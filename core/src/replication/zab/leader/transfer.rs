@@ -129,7 +129,7 @@ impl Leader {
         let last = local.history.last();
         let voters = local.expect_configuration();
         let Some(successor) = successor
-            .filter(|learner| elapsed_ms < timeout_ms && voters.is_settled_voter(learner.replica))
+            .filter(|learner| elapsed_ms < timeout_ms && voters.is_full_voter(learner.replica))
         else {
             self.transfer = None;
             out.extend(Event::warning(Probe::TransferAbandoned).map(Into::into));

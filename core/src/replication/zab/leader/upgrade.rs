@@ -48,7 +48,7 @@ fn servers(ids: &[ServerId]) -> String {
 impl Leader {
     /// Checks that this leader, which must be serving, may raise the feature level now.
     pub fn check_raise(&self, local: &LocalState, level: FeatureLevel) -> Result<(), RaiseError> {
-        let current = local.history.settled_configuration();
+        let current = local.history.last_configuration_if_delivered();
         let current = current.filter(|current| !current.is_joint());
         let current = current.ok_or(RaiseError::Reconfiguring)?;
         if level <= current.level {

@@ -210,7 +210,7 @@ impl LocalState {
     pub fn record_file(&mut self, out: &mut Vec<ZabOutput>) {
         let file = &self.config.file;
         let mut known = self.epochs.newest().files;
-        let Some(last) = self.history.settled_configuration() else {
+        let Some(last) = self.history.last_configuration_if_delivered() else {
             return;
         };
         if file.trusts(last) || known != self.epochs.durable().files {
@@ -224,7 +224,7 @@ impl LocalState {
     /// Moves the listeners and rewrites `zoo.cfg` to match the committed configuration. Called only
     /// while this server serves, so that the configuration is known to be current.
     pub fn follow_configuration(&mut self, out: &mut Vec<ZabOutput>) {
-        let Some(last) = self.history.settled_configuration() else {
+        let Some(last) = self.history.last_configuration_if_delivered() else {
             return;
         };
         if last.is_joint() || last.member(self.me()).is_none() {

@@ -143,9 +143,9 @@ impl LocalState {
 
     /// True if this replica is a voter in the last delivered configuration. In a joint
     /// configuration, it must be among both the outgoing and the incoming voters.
-    pub(super) fn is_settled_voter(&self) -> bool {
+    pub(super) fn is_full_voter(&self) -> bool {
         let delivered = self.history.last_delivered_configuration();
-        delivered.is_some_and(|delivered| delivered.is_settled_voter(self.replica))
+        delivered.is_some_and(|delivered| delivered.is_full_voter(self.replica))
     }
 
     /// True if this replica may become the leader. A voter may, and so may a removed voter until it

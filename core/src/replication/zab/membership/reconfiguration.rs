@@ -21,8 +21,8 @@ pub fn next_configuration(
     synced: &[ReplicaId],
     admissible: &BTreeMap<ServerId, Incarnation>,
 ) -> Option<Configuration> {
-    // Invariant 6. Each draft keeps the incoming voters of `current`, as its only or as its outgoing
-    // voters, so it satisfies `Configuration::may_follow`.
+    // Invariant 7. Each draft keeps the incoming voters of `current`, as its only or as its outgoing
+    // voters, so it satisfies `Configuration::may_succeed`.
     let mut next = match choose_change(local, current, synced, admissible) {
         Change::Wait => current.clone(),
         Change::Finish => current.finished(),
