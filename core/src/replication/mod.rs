@@ -184,12 +184,16 @@ impl Replication {
 
     pub fn disk_done(&mut self, now: Now, done: DiskDone) {
         let install_writes = self.store.install_writes();
+        let log_syncs = self.store.log_syncs();
         self.store.step(now.mono, done, &mut self.store_out);
+        let Some(zab) = &mut self.zab else { return };
         // The leader's snapshot may arrive much faster than the disk writes it, and the log reports
         // nothing until all of it is durable.
-        if self.store.install_writes() < install_writes
-            && let Some(zab) = &mut self.zab
-        {
+        let has_installed = self.store.install_writes() < install_writes;
+        // A new segment or a truncation takes several fsyncs. A sole voter's clients wait for all of
+        // them, so its sessions must not expire in between.
+        let has_synced = log_syncs.is_some() && self.store.log_syncs() > log_syncs;
+        if has_installed || has_synced && !zab.leads_alone() {
             zab.record_disk_progress(now);
         }
     }

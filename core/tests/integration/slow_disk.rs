@@ -103,15 +103,42 @@ fn leads_with_slow_disk(
 }
 
 #[test]
-fn a_leader_steps_down_when_its_slow_disk_is_two_sync_limits_behind() {
+fn a_leader_steps_down_when_its_slow_disk_is_five_sync_limits_behind() {
     assert!(leads_with_slow_disk(8000, 2000, 50, false));
-    assert!(!leads_with_slow_disk(20_000, 2000, 50, false));
+    assert!(!leads_with_slow_disk(60_000, 2000, 50, false));
 }
 
 /// An entry waits for up to two such fsyncs, which is longer than `syncLimit`.
 #[test]
 fn a_leader_stays_while_each_fsync_takes_less_than_sync_limit() {
     assert!(leads_with_slow_disk(20_000, 4000, 5, false));
+}
+
+#[test]
+fn a_leader_stays_while_its_slow_disk_begins_a_segment() {
+    let mut c = Cluster::configured(3, |config| config.store.segment_bytes = 1024);
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let conn = c.connect(leader).0;
+    c.expect_ok(leader, conn, 1, &create_node("/a", 0));
+    c.expect_ok(leader, conn, 2, &set("/a", &"x".repeat(2048)));
+    c.pause_disk(leader);
+    c.send(leader, conn, 3, &set("/a", "new"));
+    let durable = |c: &Cluster| c.server(leader).replication().store().durable();
+    let before = durable(&c);
+    let mut waited_ms = 0;
+    while durable(&c) == before {
+        c.run(3000);
+        waited_ms += 3000;
+        assert_eq!(c.leader(), Some(leader), "after {waited_ms} ms");
+        let syncs = |c: &Cluster| c.server(leader).replication().store().log_syncs();
+        let earlier = syncs(&c);
+        while syncs(&c) == earlier {
+            c.step_disk(leader);
+            c.run_until_idle();
+        }
+    }
+    assert!(waited_ms >= 9000, "the write took only {waited_ms} ms");
 }
 
 #[test]

@@ -113,6 +113,8 @@ pub(super) struct Jobs {
     tokens: VecDeque<InFlight>,
     jobs: Vec<(JobId, Job)>,
     leftovers: Leftovers,
+    /// The number of fsyncs that have succeeded in the log's lane.
+    log_syncs: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -120,9 +122,14 @@ struct InFlight {
     token: DiskToken,
     job: JobId,
     verb: &'static str,
+    is_log_sync: bool,
 }
 
 impl Jobs {
+    pub fn log_syncs(&self) -> u64 {
+        self.log_syncs
+    }
+
     /// Starts a job; it must have at least one operation.
     pub fn start(&mut self, lane: DiskLane, steps: Vec<JobStep>, out: &mut StoreOut) -> JobId {
         let steps: VecDeque<JobStep> = steps.into_iter().filter(|s| !s.ops.is_empty()).collect();
@@ -163,7 +170,7 @@ impl Jobs {
 
     pub fn add_to(&self, inventory: &mut Inventory) {
         #[rustfmt::skip]
-        let Jobs { tokens, jobs, leftovers, next_token: _, next_job: _ } = self;
+        let Jobs { tokens, jobs, leftovers, next_token: _, next_job: _, log_syncs: _ } = self;
         inventory.add(
             "jobs.tokens",
             |op: InFlight| Owner::DiskOp(op.token),
@@ -201,9 +208,16 @@ impl Jobs {
     ) -> Result<Option<(JobId, JobResult)>, StoreError> {
         self.leftovers.record_done(&done);
         let at = self.tokens.iter().position(|t| t.token == done.token);
-        let Some(InFlight { job, verb, .. }) = at.and_then(|at| self.tokens.remove(at)) else {
+        let Some(InFlight {
+            job,
+            verb,
+            is_log_sync,
+            ..
+        }) = at.and_then(|at| self.tokens.remove(at))
+        else {
             return Ok(None);
         };
+        self.log_syncs += u64::from(is_log_sync && done.result.is_ok());
         match done.result.map_err(|error| Failure { error, verb }) {
             Err(failure) if verb == SYNC_DIR => Err(failure.fatal("store")),
             result => Ok(self.advance(job, result, out)),
@@ -271,6 +285,8 @@ impl Jobs {
                 token,
                 job: id,
                 verb: verb(&op),
+                is_log_sync: job.lane == DiskLane::Log
+                    && matches!(op, DiskOp::Sync { .. } | DiskOp::SyncDir),
             });
             out.disk.push(DiskRequest {
                 token,

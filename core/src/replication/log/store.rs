@@ -332,6 +332,12 @@ impl Store {
             .map_or(0, |running| running.snapshots.install_writes())
     }
 
+    /// The number of fsyncs that the log and the epoch record have completed. `None` while the disk is
+    /// full, because retries then sync without making progress.
+    pub fn log_syncs(&self) -> Option<u64> {
+        (!self.full).then(|| self.jobs.log_syncs())
+    }
+
     /// The last zxid of the log, including queued commands.
     pub fn last(&self) -> Zxid {
         self.running()

@@ -29,7 +29,7 @@ pub struct Election {
     listens_until: Option<Mono>,
     /// The delay that a penalty imposes, in ms.
     delay_ms: u64,
-    /// The start of that delay, or `None` while it waits for a slow disk.
+    /// The start of that delay, or `None` while a server with a slow disk is writing or has no quorum.
     delayed_since: Option<Mono>,
     /// True if this server left its leader without suspecting it, usually because the link was
     /// closed. The other voters may need a leader timeout to notice a failure.
@@ -77,8 +77,9 @@ impl Election {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         local.candidacy.expire(now.mono);
-        // A slow write would use up the delay, and this server could then stand ahead of every peer.
-        if local.is_writing() && local.candidacy.is_disk_suspect(now.mono) {
+        // A slow write or a partition would use up the delay, and this server could then stand ahead of
+        // every peer.
+        if local.candidacy.is_disk_suspect(now.mono) && (local.is_writing() || !has_quorum(local)) {
             self.delayed_since = None;
         } else {
             self.delayed_since.get_or_insert(now.mono);

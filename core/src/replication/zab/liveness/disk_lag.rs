@@ -10,6 +10,9 @@ use crate::committed_log::Entry;
 use crate::replication::zab::config::ZabConfig;
 use std::collections::VecDeque;
 
+/// An entry may wait for the fsync in progress, the three of a new segment, and its own.
+const FSYNCS_PER_ENTRY_MAX: u64 = 5;
+
 /// All sizes are sums of [`Entry::memory_bytes`] since the start of the epoch.
 #[derive(Clone, Debug)]
 pub struct DiskLag {
@@ -98,7 +101,7 @@ impl DiskLag {
         let limit_ms = if self.is_pacing(config) {
             config.sync_limit_ms()
         } else {
-            config.write_ms_max()
+            FSYNCS_PER_ENTRY_MAX * config.sync_limit_ms()
         };
         let oldest = self.commits.front();
         self.behind_ms(now) >= limit_ms
