@@ -155,6 +155,7 @@ impl ClusterModel {
         );
         self.stalled
             .tick(now_ns, &self.health, &self.servers, voters, &self.progress);
+        self.servers.tick(now_ns, &self.log);
         self.sessions.tick(now_ns, &self.health.availability);
         self.lost_connections
             .extend(tick.lost.iter().filter(|lost| !self.log.has_moved(lost)));

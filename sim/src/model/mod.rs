@@ -7,13 +7,14 @@
 //! |---|---|
 //! | The run | [`committed_log`], [`sessions`], [`progress`], [`health`], [`stalled`], [`causes`] |
 //! | An ensemble | [`ensembles`], [`replicas`], [`removals`] |
-//! | A server | [`servers`], [`disk`] |
+//! | A server | [`servers`], [`disk`], [`closes`] |
 //! | A [`process`] | [`links`], [`connections`], [`client_sockets`], [`peer_sockets`], [`synchronisation`], [`stalls`] |
 
 pub mod acl;
 pub mod causes;
 pub mod client_history;
 pub mod client_sockets;
+pub mod closes;
 pub mod cluster;
 pub mod committed_log;
 pub mod configuration;

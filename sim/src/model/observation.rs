@@ -23,6 +23,7 @@ use super::messages::LinkMessage;
 use super::source::EventSource;
 use super::views::ProcessSetup;
 use crate::scenario::{Action, LOG_PREFIX};
+use crate::setup::deadline::Deadline;
 use crate::setup::deployment::Deployment;
 use crate::setup::disk_corruption::Segment;
 use crate::setup::exemption::{Exemption, ExemptionSet};
@@ -281,6 +282,7 @@ pub enum Fact<'a> {
     TimedOut {
         what: &'a str,
         since_ns: u64,
+        deadline: &'a Deadline,
         outstanding: &'a [Outstanding],
     },
     /// Later transactions are not a part of the history.
@@ -475,6 +477,8 @@ pub struct Comparison<'a> {
 pub struct TwinOutcome {
     /// The time from which every host resolves the names alike.
     pub agreed_ns: u64,
+    /// The last time by which the processes had to have settled.
+    pub deadline: Deadline,
     /// The running processes that the names resolve to.
     pub named: Vec<TwinProcess>,
     /// The process that has lost its name.

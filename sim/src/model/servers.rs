@@ -1,5 +1,6 @@
 //! The table of servers: each with its disk and its latest process.
 
+use super::closes::Closes;
 use super::committed_log::CommittedLog;
 use super::disk::DiskHistory;
 use super::observation::{Fact, Observation};
@@ -24,6 +25,7 @@ pub struct ServerModel {
     pub id: ServerId,
     pub process: Process,
     pub disk: DiskHistory,
+    pub closes: Closes,
     /// Some process has served clients since the disk was last replaced.
     pub has_served: bool,
     /// The number of snapshots received from leaders.
@@ -46,6 +48,12 @@ impl Servers {
 
     pub fn iter(&self) -> impl Iterator<Item = &ServerModel> {
         self.all.iter()
+    }
+
+    pub(super) fn tick(&mut self, now_ns: u64, log: &CommittedLog) {
+        for server in &mut self.all {
+            server.closes.tick(now_ns, &server.process, log);
+        }
     }
 
     /// The running leader with the latest epoch, and that epoch.
@@ -72,6 +80,7 @@ impl Servers {
         let server = &mut self[by.server];
         server.process.apply(seen);
         server.disk.apply(seen, &server.process.io);
+        server.closes.apply(seen, &server.process);
         match seen.fact {
             Fact::Started(setup) => {
                 let replacement = deployment
@@ -144,6 +153,7 @@ impl ServerModel {
             id,
             process: Process::default(),
             disk: DiskHistory::default(),
+            closes: Closes::default(),
             has_served: false,
             snapshots_installed: 0,
             halted: None,

@@ -14,6 +14,7 @@ use crate::model::observation::{Fact, TwinOutcome, TwinProcess};
 use crate::model::servers::ServerModel;
 use crate::scenario::election_ms_max;
 use crate::setup::config::{self, CLIENT_PORT, name_lag_ms_max};
+use crate::setup::deadline::Deadline;
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
@@ -116,7 +117,8 @@ impl TwinPhase<'_> {
         }
         self.main.scenario.set_clocks(world, &self.sites);
         self.named.iter().for_each(|node| world.start(node.host));
-        self.wait(|| self.have_joined()).await
+        self.wait(self.deadline("the start"), || self.have_joined())
+            .await
     }
 
     /// Gives a machine the links that the scenario describes for its server id.
@@ -161,14 +163,17 @@ impl TwinPhase<'_> {
             .chain([&old])
             .map(|node| (node.host, node.elections()))
             .collect();
-        let mut is_settled = self.settle(&old).await;
+        let mut deadline = self.deadline("the hosts' agreement");
+        let mut is_settled = self.settle(&old, deadline).await;
         if is_settled && needs_fault && self.can_spare_voter(self.voters) {
             self.stop_other_voter().await;
-            is_settled = self.settle(&old).await;
+            deadline = self.deadline("the other voter's fault");
+            is_settled = self.settle(&old, deadline).await;
         }
         if is_settled {
             main.world.sleep_ms(QUIET_TICKS * timing.tick_ms).await;
-            is_settled = self.settle(&old).await;
+            deadline = self.deadline("a later disturbance");
+            is_settled = self.settle(&old, deadline).await;
         }
         writers
             .into_iter()
@@ -196,6 +201,7 @@ impl TwinPhase<'_> {
         };
         TwinOutcome {
             agreed_ns,
+            deadline,
             named,
             old,
             missing,
@@ -261,17 +267,26 @@ impl TwinPhase<'_> {
         self.named.iter().all(Node::has_joined) && self.named.iter().any(leads)
     }
 
-    async fn settle(&self, old: &Node) -> bool {
-        self.wait(|| self.have_joined() && !old.inspect(ServerModel::serves))
-            .await
+    async fn settle(&self, old: &Node, deadline: Deadline) -> bool {
+        self.wait(deadline, || {
+            self.have_joined() && !old.inspect(ServerModel::serves)
+        })
+        .await
     }
 
-    /// Waits for at most the time of a recovery. Returns true once `is_done` does.
-    async fn wait(&self, is_done: impl Fn() -> bool) -> bool {
+    /// The deadline of a recovery from `event`, which happens now.
+    fn deadline(&self, event: &'static str) -> Deadline {
         let scenario = &self.main.scenario;
         // The replacement must start, the names must be checked again, and a leader must be elected.
         let least_ms = 3 * election_ms_max(&scenario.settings.timing);
-        for _ in 0..scenario.phases.recovery_ms.max(least_ms) / POLL_MS {
+        let ms = scenario.phases.recovery_ms.max(least_ms);
+        Deadline::after(event, self.main.world.now_ns())
+            .plus_ms("`phases.recovery_ms`, and at least three elections", ms)
+    }
+
+    /// Returns true once `is_done` does, and false at the deadline.
+    async fn wait(&self, deadline: Deadline, is_done: impl Fn() -> bool) -> bool {
+        while self.main.world.now_ns() < deadline.due_ns() {
             if is_done() {
                 return true;
             }
@@ -322,7 +337,11 @@ impl TwinPhase<'_> {
                 Ok(())
             }
         });
-        let has_read = self.wait(|| !self.main.world.is_up(reader)).await;
+        let has_read = self
+            .wait(self.deadline("the final read"), || {
+                !self.main.world.is_up(reader)
+            })
+            .await;
         has_read.then(|| lock(&self.unverified).iter().cloned().collect())
     }
 

@@ -33,7 +33,7 @@ pub(super) const SPILL_BUDGET_BYTES_MIN: u64 = 2 << 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
 /// Clocks drift in both directions, so this is half of what servers tolerate.
-const DRIFT_PPM_MAX: u64 = 5_000;
+pub(super) const DRIFT_PPM_MAX: u64 = 5_000;
 /// The drift that overlapping faults may add to a clock.
 pub const DRIFT_FAULTS_PPM_MAX: u64 = 2_000;
 
@@ -366,10 +366,11 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
         );
     }
     let drift_ppm = peak_drift_ppm(&scenario.plan);
-    if drift_ppm > DRIFT_FAULTS_PPM_MAX {
+    let drift_ppm_max = drift_faults_ppm_max(scenario);
+    if drift_ppm > drift_ppm_max {
         let what = format!(
             "has `drift` faults that may add up to {drift_ppm} ppm, but leases and TTLs assume \
-             accurate clocks; lower `ppm` to a total of {DRIFT_FAULTS_PPM_MAX}"
+             accurate clocks; lower `ppm` to a total of {drift_ppm_max}, or lower `clock.drift_ppm_max`"
         );
         wrong("plan", what);
     }
@@ -433,6 +434,19 @@ pub fn election_ms_max(timing: &Timing) -> u64 {
         .saturating_add(timing.notify_wait_ms_max)
         .saturating_add(timing.finalize_wait_ms)
         .saturating_add(timing.recovery_ms_max)
+}
+
+/// What drift faults may add, so that two clocks still differ by at most 1%.
+fn drift_faults_ppm_max(scenario: &Scenario) -> u64 {
+    let spare_ppm = DRIFT_PPM_MAX.saturating_sub(scenario.clock.drift_ppm_max);
+    DRIFT_FAULTS_PPM_MAX.min(2 * spare_ppm)
+}
+
+/// Removes the drift faults from a generated plan if the clocks have no room for them.
+pub(super) fn limit_drift(scenario: &Scenario, plan: &mut Vec<PlannedFault>) {
+    if drift_faults_ppm_max(scenario) < DRIFT_FAULTS_PPM_MAX {
+        plan.retain(|planned| !matches!(planned.fault, Fault::Drift { .. }));
+    }
 }
 
 /// The greatest sum of the drift faults that are active together, whatever their targets.

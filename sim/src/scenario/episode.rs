@@ -672,6 +672,7 @@ impl Generator<'_> {
             storm.phases.faults_ms = STORM_MS;
             storm.phases.bare_quorum = Some(false);
             let mut plan = generate(&storm, self.params);
+            super::constraints::limit_drift(&storm, &mut plan);
             self.rng.shuffle(&mut plan);
             if let Some(planned) = plan.pop() {
                 return PlannedFault { at_ms, ..planned };

@@ -26,7 +26,7 @@ pub enum Feature {
     ShortTick,
     /// Ticks of 0.5 to 4 s.
     LongTick,
-    /// Round trips of 10 to 300 ms, unequal between the pairs of servers.
+    /// Round trips of 10 to 400 ms, unequal between the pairs of servers.
     Wan,
     /// Fsyncs of 20 ms to 1 s.
     SlowFsync,

@@ -6,7 +6,7 @@
 //! [`super::conditions`], as an operator would raise them.
 
 use super::conditions::{Delays, meets_conditions};
-use super::constraints::{client_bytes_min, link_bytes_min};
+use super::constraints::{client_bytes_min, limit_drift, link_bytes_min};
 use super::feature::Feature;
 use super::limits::{REQUEST_WORK_MIN, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
 use super::types::{STORM_MS, Scenario, Settings, Sizes, Start, Workload};
@@ -83,7 +83,7 @@ const FOCUSED: [&[Feature]; 5] = [
     &[Feature::Production, Feature::DoubleFailover, Feature::Calm],
 ];
 
-/// Features that separate steps which usually follow each other immediately. A run gets the first that
+/// Features that separate steps which usually follow each other immediately. A run gets one that
 /// fits its profile.
 const INTERLEAVINGS: [Feature; 2] = [Feature::ShortEpochs, Feature::Lag];
 
@@ -171,7 +171,7 @@ pub(super) fn choose(
     if fork(seed, "costly").chance(COSTLY_PERMILLE) && costly.iter().all(is_allowed) {
         features = costly.to_vec();
     }
-    let interleavings = Vec::from_iter(INTERLEAVINGS.into_iter().filter(is_allowed));
+    let mut interleavings = Vec::from_iter(INTERLEAVINGS.into_iter().filter(is_allowed));
     let swarm = &mut fork(seed, "swarm");
     if swarm.chance(SWARM_PERMILLE) {
         if !file.has_key("workloads") {
@@ -182,6 +182,7 @@ pub(super) fn choose(
             .filter(|feature| **feature != Feature::Production);
         if extremes.count() < 2 && swarm.chance(INTERLEAVING_PERMILLE) {
             let fits = |feature: &Feature| !features.iter().any(|other| conflict(*other, *feature));
+            swarm.shuffle(&mut interleavings);
             features.extend(interleavings.into_iter().find(fits));
         }
     }
@@ -399,7 +400,7 @@ pub(super) fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut Ra
             network.links = vec![Link {
                 servers: vec![1],
                 to: vec![2],
-                round_trip_ms: rng.log_range(10, 300).max(rng.range(10, 300)),
+                round_trip_ms: rng.log_range(10, 400).max(rng.range(10, 400)),
             }];
             network.window_bytes = 1 << 18;
             raise_flow_limits(sizes);
@@ -502,6 +503,11 @@ pub(super) fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut Ra
                 swarm.pipeline = swarm.pipeline.max(20);
                 swarm.think_ms_max = swarm.think_ms_max.min(800);
                 swarm.think_ms_min = swarm.think_ms_min.min(200);
+            }
+            // A slow disk makes a follower fall behind only if each fsync covers few entries.
+            if sizes.learner_window_bytes < production_sizes().learner_window_bytes {
+                let small_bytes = rng.log_range(1 << 10, 4 << 10);
+                sizes.learner_window_bytes = sizes.learner_window_bytes.min(small_bytes);
             }
             scenario.phases.faults_ms /= 4;
         }
@@ -811,6 +817,7 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         ..*params
     };
     let mut plan = generate(&usual, &usual_params);
+    limit_drift(scenario, &mut plan);
     lose_logs(&mut plan, scenario.seed);
     plan.extend(super::io_errors::generate(&usual));
     let rng = &mut fork(scenario.seed, "profile plan");

@@ -1,10 +1,11 @@
 //! Generates the settings from a seed. Each part has its own random stream.
 
 use super::constraints::{
-    SPILL_BUDGET_BYTES_MIN, client_bytes_min, link_bytes_min, needs_large_limits,
+    DRIFT_PPM_MAX, SPILL_BUDGET_BYTES_MIN, client_bytes_min, link_bytes_min, needs_large_limits,
 };
 use super::limits::{
     BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EPOCH_MAX, EPOCH_TXNS_MAX, EXPIRY_CHECKS_MIN,
+    TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN,
 };
 use super::operator_plan;
 use super::types::{Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
@@ -24,6 +25,11 @@ const STEPS_PER_S: (u64, u64) = (8, 14);
 /// The label of the hostile clients' random stream. Changing it changes the run of every seed.
 const HOSTILE: &str = "raw";
 
+/// Share of the seeds whose clocks differ by at least half of the tolerated 1%.
+const LARGE_DRIFT_PERMILLE: u64 = 500;
+/// Share of the seeds with the shortest `syncLimit` and `initLimit`, and of those with the shortest or
+/// longest sessions.
+const EXTREME_TIMEOUT_PERMILLE: u64 = 100;
 /// Share of the seeds whose kernel can cap TCP's back-off.
 const CAPPED_BACKOFF_PERMILLE: u64 = 400;
 /// Share of the storms with generated plans whose faults wait for a stalled server.
@@ -60,7 +66,25 @@ pub(crate) fn sample(seed: u64) -> Scenario {
     // The server and the client must detect a dead connection by their own timeouts. Resets are
     // covered by `break-connections` and by kills.
     scenario.network.silent_half_open = true;
+    approach_limits(&mut scenario, &mut fork(seed, "limits"));
     scenario
+}
+
+/// Moves some settings close to the limits that the book promises, or exactly to them.
+fn approach_limits(scenario: &mut Scenario, rng: &mut RandomStream) {
+    if rng.chance(LARGE_DRIFT_PERMILLE) {
+        let near_ppm = rng.range(DRIFT_PPM_MAX / 2, DRIFT_PPM_MAX);
+        scenario.clock.drift_ppm_max = rng.pick(&[near_ppm, DRIFT_PPM_MAX]);
+    }
+    let timing = &mut scenario.settings.timing;
+    if rng.chance(EXTREME_TIMEOUT_PERMILLE) {
+        timing.sync_limit = rng.range(2, 3);
+        timing.init_limit = timing.sync_limit + rng.range(2, 3);
+    }
+    if rng.chance(EXTREME_TIMEOUT_PERMILLE) {
+        let ticks = [TIMEOUT_TICKS_MIN, TIMEOUT_TICKS_MIN + 1, TIMEOUT_TICKS_MAX];
+        timing.session_timeout_ms = timing.tick_ms * rng.pick(&ticks);
+    }
 }
 
 /// Returns the timeouts and capabilities to which faults are adapted.

@@ -24,6 +24,9 @@ pub enum Exemption {
     /// The server, its links to clients, its leader or their quorum is unhealthy, or has only just
     /// recovered. Episodes check what clients may observe meanwhile.
     Unavailable,
+    /// The oldest commit that a learner has not applied is half of `syncLimit` old, so it may close its
+    /// connections.
+    LearnerBehind,
     /// A leadership transfer pauses writes.
     Transfer,
     /// An old connect request was forwarded late, and moved the session.

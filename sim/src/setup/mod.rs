@@ -3,6 +3,7 @@
 
 pub mod config;
 pub mod cpu_cost;
+pub mod deadline;
 pub mod deployment;
 pub mod disk_corruption;
 pub mod exemption;

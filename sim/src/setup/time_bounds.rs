@@ -1,14 +1,17 @@
 //! How long a correct server may take, given the latencies and the timeouts of a scenario.
 
+use super::deadline::Deadline;
 use super::exemption::{Exemption, ExemptionSet};
 use crate::scenario::{
-    Delays, Scenario, election_ms_max, meets_conditions, silence_memory_ms, slow_round_trip_ms_max,
+    Delays, Scenario, Timing, election_ms_max, meets_conditions, silence_memory_ms,
+    slow_round_trip_ms_max,
 };
 use gamekeeper_io::time::NS_PER_MS;
 
 #[derive(Clone, Copy)]
 pub struct TimeBounds {
     pub delays: Delays,
+    timing: Timing,
     pub tick_ms: u64,
     /// The scenario meets the documented timing conditions.
     pub meets_conditions: bool,
@@ -37,6 +40,7 @@ impl TimeBounds {
         let timing = &scenario.settings.timing;
         TimeBounds {
             delays,
+            timing: *timing,
             tick_ms: timing.tick_ms,
             meets_conditions: meets_conditions(scenario),
             election_ns: election_ms_max(timing) * NS_PER_MS,
@@ -52,6 +56,33 @@ impl TimeBounds {
         }
     }
 
+    /// Adds the terms of `count` times [`TimeBounds::election_ns`].
+    pub fn plus_elections(&self, deadline: Deadline, count: u64) -> Deadline {
+        let timing = &self.timing;
+        let waits_ms = timing.notify_wait_ms_max + timing.finalize_wait_ms;
+        deadline
+            .plus_ms(
+                "initLimit per election",
+                count * timing.init_limit * timing.tick_ms,
+            )
+            .plus_ms(
+                "syncLimit per election",
+                count * timing.sync_limit * timing.tick_ms,
+            )
+            .plus_ms("a redial and the wait for votes", count * waits_ms)
+    }
+
+    /// Adds the terms of [`TimeBounds::failover_ns`].
+    pub fn plus_failover(&self, deadline: Deadline) -> Deadline {
+        let delays = &self.delays;
+        let suspicion_ms = 2 * delays.leader_timeout_ms;
+        deadline
+            .plus_ms("two leader timeouts", suspicion_ms)
+            .plus_ms("an election", delays.failover_ms() - suspicion_ms)
+            .plus_ms("the wait for votes", self.timing.finalize_wait_ms)
+            .plus_ms("a commit", delays.commit_ms())
+    }
+
     pub fn timing_exemption(&self) -> ExemptionSet {
         Exemption::TimingConditions.when(!self.meets_conditions)
     }
@@ -61,5 +92,35 @@ impl TimeBounds {
     pub fn progress_exemption(&self) -> ExemptionSet {
         let is_too_slow = self.failover_ns > self.election_ns;
         Exemption::TimingConditions.when(!self.meets_conditions && is_too_slow)
+    }
+}
+
+/// The terms of [`Delays::request_ms`], for a request whose wait has begun at `since_ns`.
+pub fn request_deadline(delays: &Delays, since_ns: u64) -> Deadline {
+    let queued_ms = delays.request_ms() - delays.response_ms() - delays.client_transfer_ms;
+    Deadline::after("the request", since_ns)
+        .plus_ms("its response", delays.response_ms())
+        .plus_ms("the responses that may be queued before it", queued_ms)
+        .plus_ms("the client's transfers", delays.client_transfer_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::generate_settings;
+
+    #[test]
+    fn the_terms_add_up_to_their_bounds() {
+        let bounds = TimeBounds::of(&generate_settings(1));
+        let start = Deadline::after("the start", 0);
+        assert_eq!(
+            bounds.plus_elections(start, 2).due_ns(),
+            2 * bounds.election_ns
+        );
+        assert_eq!(bounds.plus_failover(start).due_ns(), bounds.failover_ns);
+        assert_eq!(
+            request_deadline(&bounds.delays, 0).due_ns(),
+            bounds.request_ns
+        );
     }
 }

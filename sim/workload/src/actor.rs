@@ -20,7 +20,7 @@ use gamekeeper_client::{
 };
 use gamekeeper_protocol::ids::SessionId;
 use gamekeeper_protocol::{ErrorCode, FRAME_BYTES_MAX, Request, WriteRequest};
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Runtime, race};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
@@ -29,6 +29,7 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Server {
@@ -37,22 +38,51 @@ pub struct Server {
     pub addr: SocketAddr,
 }
 
+/// The longest pause of a client after it has been stopped.
+const LATE_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// A signal that stops the clients. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Stop(Arc<AtomicBool>);
+pub struct Stop(Arc<Signal>);
+
+#[derive(Debug, Default)]
+struct Signal {
+    is_set: AtomicBool,
+    waiters: Notify,
+}
 
 impl Stop {
     pub fn new() -> Stop {
         Stop::default()
     }
 
-    /// Sets the signal permanently. Clients finish their current step first.
+    /// Sets the signal permanently. It ends every pause, but clients finish their current step.
     pub fn set(&self) {
-        self.0.store(true, Ordering::Relaxed);
+        self.0.is_set.store(true, Ordering::SeqCst);
+        self.0.waiters.notify_waiters();
     }
 
     pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.0.is_set.load(Ordering::SeqCst)
+    }
+
+    /// Returns once the signal is set.
+    pub(crate) async fn wait(&self) {
+        let notified = self.0.waiters.notified();
+        if !self.is_set() {
+            notified.await;
+        }
+    }
+
+    /// Sleeps for `pause`, or until the signal is set. A pause that begins later is short, but is not
+    /// skipped, because a client that retries its last step must not spin.
+    pub(crate) async fn pause<R: Runtime>(&self, rt: &R, pause: Duration) {
+        if self.is_set() {
+            rt.sleep_until(rt.now().mono + pause.min(LATE_PAUSE_MAX))
+                .await;
+        } else {
+            race(rt.sleep_until(rt.now().mono + pause), self.wait()).await;
+        }
     }
 }
 
@@ -105,7 +135,7 @@ pub(crate) struct Actor<R: Runtime> {
     root: Chroot,
     pub(crate) servers: Vec<Server>,
     pub(crate) recorder: Recorder,
-    stop: Stop,
+    pub(crate) stop: Stop,
     session: Option<(Client, Events)>,
     /// The history process of the first session.
     first_process: Option<u32>,
@@ -167,7 +197,7 @@ impl<R: Runtime> Actor<R> {
 
     /// Like [`Actor::think`], with a pause that the caller chooses.
     pub(crate) async fn think_for(&mut self, pause: Duration) {
-        self.rt.sleep_until(self.rt.now().mono + pause).await;
+        self.stop.pause(&self.rt, pause).await;
         self.roam().await;
     }
 
@@ -403,7 +433,7 @@ impl<R: Runtime> Actor<R> {
         let mut flights: Vec<InFlight> = Vec::with_capacity(requests.len());
         for (nth, mut request) in requests.into_iter().enumerate() {
             if let Some(pause) = pauses.get(nth).filter(|pause| !pause.is_zero()) {
-                self.rt.sleep_until(self.rt.now().mono + *pause).await;
+                self.stop.pause(&self.rt, *pause).await;
             }
             if !waits && self.ops.is_multiple_of(WATCHED_EVERY) {
                 requests::set_watch(&mut request);

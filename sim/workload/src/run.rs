@@ -10,6 +10,7 @@ use gamekeeper_runtime::Runtime;
 use rand::SeedableRng;
 use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// One client of a workload, with everything that it needs to run.
@@ -41,9 +42,10 @@ impl<R: Runtime> ClientTask<R> {
         Client::open(&self.rt, config, self.recorder.session_recorder(ids))
     }
 
-    /// Sleeps on the runtime's clock, which is virtual in the simulator.
+    /// Sleeps on the runtime's clock, which is virtual in the simulator. The stop signal ends the
+    /// sleep, and later ones take at most 100 ms.
     pub async fn sleep_ms(&self, ms: u64) {
-        self.rt.sleep_until(self.rt.now().mono.plus_ms(ms)).await;
+        self.stop.pause(&self.rt, Duration::from_millis(ms)).await;
     }
 }
 

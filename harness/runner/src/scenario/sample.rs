@@ -5,6 +5,8 @@ use super::types::{ClockSkew, DiskLatency, INTENSITY_NORMAL, Latency, Network, S
 use gamekeeper_reports::rundir::{Cluster, Phases};
 use gamekeeper_world::random::{RandomStream, fork};
 
+/// The largest drift that is generated for every system, which is also the most that NTP corrects.
+pub(super) const USUAL_DRIFT_PPM_MAX: u64 = 500;
 /// The largest initial offset of a wall clock that a seed generates.
 pub const WALL_OFFSET_MS_MAX: u64 = 600_000;
 
@@ -73,7 +75,7 @@ fn clock(rng: &mut RandomStream) -> ClockSkew {
         drift_ppm_max: if rng.chance(400) {
             0
         } else {
-            rng.log_range(10, 500)
+            rng.log_range(10, USUAL_DRIFT_PPM_MAX)
         },
     }
 }

@@ -1,5 +1,6 @@
 //! The simulated world of a scenario: latencies, clocks, buffers.
 
+use super::sample::USUAL_DRIFT_PPM_MAX;
 use super::types::{Latency, Scenario};
 use crate::Keep;
 use gamekeeper_io::time::NS_PER_MS;
@@ -88,10 +89,15 @@ impl<S> Scenario<S> {
             let size = rng.below(most + 1) as i64;
             if rng.chance(500) { size } else { -size }
         };
+        let mut extremes = fork(self.seed, "extreme clocks");
         let mut drifts = Vec::new();
         for server in servers {
             let offset_ms = adapt(either_way(clock.wall_offset_ms_max));
-            let ppm = either_way(clock.drift_ppm_max);
+            let mut ppm = either_way(clock.drift_ppm_max);
+            // A large bound tests a tolerance, which only two clocks at opposite ends reach.
+            if clock.drift_ppm_max > USUAL_DRIFT_PPM_MAX && extremes.chance(800) {
+                ppm = ppm.signum() * clock.drift_ppm_max as i64;
+            }
             if offset_ms != 0 {
                 world.jump_wall(*server, offset_ms);
             }

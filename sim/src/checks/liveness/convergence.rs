@@ -29,9 +29,10 @@ impl Check for Convergence {
             Fact::TimedOut {
                 what,
                 since_ns,
+                deadline,
                 outstanding,
             } => {
-                let mut records = vec![what.into(), Evidence::stall(since_ns)];
+                let mut records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
                 records.extend(outstanding.iter().map(|request| request.to_string().into()));
                 self.timeout = Some(with_cluster_state(records, model, outstanding));
             }
@@ -52,6 +53,7 @@ impl Check for Convergence {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::deadline::Deadline;
     use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::{HaltKind, Role};
     use gamekeeper_core::base::{Event, Probe, ServerId};
@@ -70,6 +72,7 @@ mod tests {
         script.report(Fact::TimedOut {
             what: "server 2 did not catch up",
             since_ns: 0,
+            deadline: &Deadline::after("the start", 0),
             outstanding: &[],
         });
         assert_eq!(script.violation(), None);
@@ -85,6 +88,7 @@ mod tests {
         script.report(Fact::TimedOut {
             what: "server 2 did not catch up",
             since_ns: 0,
+            deadline: &Deadline::after("the start", 0),
             outstanding: &[],
         });
         script.report(Fact::HistoryAccepted);
@@ -103,6 +107,7 @@ mod tests {
         script.report(Fact::TimedOut {
             what: "no write has committed",
             since_ns: 0,
+            deadline: &Deadline::after("the start", 0),
             outstanding: &[],
         });
         script.report(Fact::HistoryAccepted);
@@ -128,6 +133,7 @@ mod tests {
         script.report(Fact::TimedOut {
             what: "no write has committed",
             since_ns: 0,
+            deadline: &Deadline::after("the start", 0),
             outstanding: &[],
         });
         script.report(Fact::HistoryAccepted);

@@ -10,6 +10,7 @@ use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
+use crate::setup::deadline::Deadline;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
 #[derive(Default)]
@@ -32,9 +33,11 @@ impl Check for LearnerCatchesUp {
                     "has not caught up, although it and its leader have been healthy since {}",
                     seconds(health.learners.all[&id].since_ns)
                 );
+                let deadline = Deadline::after("its last progress or fault", stall.since_ns);
                 let records = vec![
                     model.source(id, seen.at_ns).cite(what),
                     Evidence::stall(stall.since_ns),
+                    health.bounds.plus_elections(deadline, 2).explain(),
                 ];
                 with_cluster_state(records, model, &[])
             });

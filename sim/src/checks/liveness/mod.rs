@@ -5,7 +5,7 @@ mod convergence;
 mod copy_elects;
 mod learner_catches_up;
 mod live_session_kept;
-mod no_disconnect;
+pub mod no_disconnect;
 mod quorum_commits;
 mod removed_leader_replies;
 mod slow_client_kept;

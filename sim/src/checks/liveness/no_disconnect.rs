@@ -8,7 +8,6 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
-use crate::model::health::HealthModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::{Exemption, ExemptionSet};
@@ -34,7 +33,7 @@ impl Check for NoDisconnect {
             let exemptions =
                 excuse_loss(lost, model) | Exemption::LateConnect.when(model.log().has_moved(lost));
             findings.require_unless(Invariant::NoDisconnect, exemptions, false, || {
-                with_cluster_state(describe_lost(lost), model, &tick.outstanding)
+                with_cluster_state(describe_lost(lost, model), model, &tick.outstanding)
             });
         }
         let health = model.health();
@@ -63,7 +62,7 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
         .copied()
         .filter(|ns| (lost.connected..lost.until).contains(ns));
     excuse_close(
-        model.health(),
+        model,
         lost.server,
         lost.connected..closed_ns.unwrap_or(lost.until),
         lost.timeout_ms,
@@ -72,12 +71,17 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
 
 /// Why a server was allowed to close a connection that was open during this interval.
 pub fn excuse_close(
-    health: &HealthModel,
+    model: &ClusterModel,
     server: u32,
     open_ns: Range<u64>,
     timeout_ms: u64,
 ) -> ExemptionSet {
+    let health = model.health();
+    let closes = &model.server(ServerId(server as u16)).closes;
+    // The close may have been on its way to the client.
+    let closing_ns = open_ns.end.saturating_sub(health.bounds.response_ns)..open_ns.end;
     Exemption::ClosedHandshake.when(timeout_ms == 0)
+        | Exemption::LearnerBehind.when(closes.was_behind(closing_ns))
         | Exemption::ShortSession
             .when((1..health.bounds.delays.session_ms_min()).contains(&timeout_ms))
         | health
@@ -87,7 +91,18 @@ pub fn excuse_close(
             })
 }
 
-fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
+/// Quotes why the server says that it closed the connection. `None` if the client has timed out.
+pub fn quote_reason(lost: &LostConnection, model: &ClusterModel) -> Option<Evidence> {
+    let server = lost.server;
+    let closes = &model.server(ServerId(server as u16)).closes;
+    let text = match closes.reason(lost) {
+        Some(reason) => format!("server {server} logged `{reason}`"),
+        None => format!("server {server} logged no reason"),
+    };
+    (!lost.is_timeout()).then(|| text.into())
+}
+
+fn describe_lost(lost: &LostConnection, model: &ClusterModel) -> Vec<Evidence> {
     let client = lost.process;
     let server = lost.server;
     let what = format!(
@@ -100,13 +115,17 @@ fn describe_lost(lost: &LostConnection) -> Vec<Evidence> {
     };
     let session = lost.session;
     let when = format!("lost its connection to server {server}, session {session:#x}");
-    vec![what.into(), Evidence::at(lost.until, source, when)]
+    let mut records = vec![what.into(), Evidence::at(lost.until, source, when)];
+    records.extend(quote_reason(lost, model));
+    records
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use gamekeeper_core::base::Event;
+    use gamekeeper_core::base::event::Notice;
     use gamekeeper_io::time::NS_PER_S;
 
     fn loses(server: u32, silent_s: u64, partitioned: u16) -> Script {
@@ -140,6 +159,12 @@ mod tests {
     #[test]
     fn available_server_closes_no_connection() {
         loses(2, 0, 1).assert_violates(Invariant::NoDisconnect);
+    }
+
+    #[test]
+    fn the_verdict_quotes_the_reason_that_the_server_logged() {
+        let log = |script: &mut Script| script.event(2, Event::Notice(Notice::RoleEnded("a whim")));
+        loses_during(2, 0, log).assert_cites("server 2 logged `a whim`");
     }
 
     #[test]

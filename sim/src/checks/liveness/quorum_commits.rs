@@ -15,6 +15,7 @@ use crate::model::health::slow_network::SlowPeriod;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::stalled::Stall;
 use crate::record::cluster_state::with_cluster_state;
+use crate::setup::deadline::Deadline;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
@@ -72,7 +73,10 @@ impl QuorumCommits {
                 format!("the voters {members:?} were a healthy quorum")
             };
             let what = format!("from {from} to {to} nothing was committed, although {reason}");
-            with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
+            let deadline = Deadline::after("the last progress or fault", since_ns);
+            let deadline = health.bounds.plus_elections(deadline, 1);
+            let records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
+            with_cluster_state(records, model, &[])
         };
         let exemptions = exemptions | health.bounds.progress_exemption();
         let is_in_time = now_ns - since_ns < health.bounds.election_ns;
@@ -91,21 +95,25 @@ impl QuorumCommits {
             .delivered_by
             .map_or(0, |delivery| delivery.at_ns);
         let since_ns = period.since_ns.max(self.idle_ns).max(committed_ns);
-        let bound_ns =
-            ROUND_TRIPS_PER_COMMIT_MAX * period.round_trip_ns + model.health().bounds.request_ns;
-        findings.require(
-            Invariant::QuorumCommits,
-            now_ns - since_ns < bound_ns,
-            || {
-                let what = format!(
-                    "from {} to {} nothing was committed, although round trips took at most {}",
-                    seconds(since_ns),
-                    seconds(now_ns),
-                    seconds(period.round_trip_ns)
-                );
-                with_cluster_state(vec![what.into(), Evidence::stall(since_ns)], model, &[])
-            },
-        );
+        let deadline = Deadline::after("the last progress or change of the network", since_ns)
+            .plus_ns(
+                "24 round trips",
+                ROUND_TRIPS_PER_COMMIT_MAX * period.round_trip_ns,
+            )
+            .plus_ns(
+                "a request on the usual network",
+                model.health().bounds.request_ns,
+            );
+        findings.require(Invariant::QuorumCommits, now_ns < deadline.due_ns(), || {
+            let what = format!(
+                "from {} to {} nothing was committed, although round trips took at most {}",
+                seconds(since_ns),
+                seconds(now_ns),
+                seconds(period.round_trip_ns)
+            );
+            let records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
+            with_cluster_state(records, model, &[])
+        });
     }
 }
 

@@ -40,7 +40,7 @@ impl Check for SlowClientKept {
                 continue;
             }
             let exemptions = excuse_close(
-                model.health(),
+                model,
                 pinging.server,
                 pinging.connected..at_ns,
                 pinging.timeout_ms,

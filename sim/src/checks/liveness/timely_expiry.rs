@@ -11,6 +11,7 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::sessions::{Session, Tenure};
 use crate::record::cluster_state::with_cluster_state;
 use crate::scenario::{TIMEOUT_TICKS_MAX, session_margin_ms};
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Epoch, ServerId, SessionId};
@@ -74,17 +75,21 @@ impl Check for TimelyExpiry {
             && unresponsive
                 .clone()
                 .all(|(id, session)| is_decided(id, session));
-        let overdue = unresponsive.find(|(id, session)| {
+        let overdue = unresponsive.find_map(|(id, session)| {
             let is_decided = is_decided(id, session);
             // A pause that is too short for the leader to notice still delays its last heartbeat.
             let paused_ns = pauses.paused_ns(session.active_ns..now_ns);
-            let noticed_ns = tenure.paused_ns(session.active_ns);
-            let unnoticed_ns = paused_ns.saturating_sub(noticed_ns);
-            let deadline_ns = available_deadline_ns(session, is_decided, tenure, health);
-            deadline_ns.is_some_and(|deadline_ns| deadline_ns + unnoticed_ns < now_ns)
-                || clock.has_missed(session, is_decided, tenure, health, unnoticed_ns)
+            let unnoticed_ns = paused_ns.saturating_sub(tenure.paused_ns(session.active_ns));
+            let missed = |deadline: Option<Deadline>, by_ns: u64| {
+                let deadline = deadline?.plus_ns("short pauses", unnoticed_ns);
+                (deadline.due_ns() < by_ns).then_some(deadline)
+            };
+            let available = available_deadline(session, is_decided, tenure, health);
+            let suspended = clock.deadline(session, is_decided, tenure, health);
+            let deadline = missed(available, now_ns).or(missed(suspended, clock.handled_ns))?;
+            Some((id, session, deadline))
         });
-        let found = overdue.map(|(id, session)| {
+        let found = overdue.map(|(id, session, deadline)| {
             let what = format!(
                 "has not expired session {:#x}, with a timeout of {}, although its client has been \
                  unresponsive since {}",
@@ -93,7 +98,7 @@ impl Check for TimelyExpiry {
                 seconds(session.active_ns)
             );
             let cited = model.source(leader, now_ns).cite(what);
-            with_cluster_state(vec![cited], model, &tick.outstanding)
+            with_cluster_state(vec![cited, deadline.explain()], model, &tick.outstanding)
         });
         findings.forbid_unless(
             Invariant::TimelyExpiry,
@@ -103,39 +108,49 @@ impl Check for TimelyExpiry {
     }
 }
 
-/// The time from the end of a session's timeout to the decision to expire it.
-fn decision_ns(health: &HealthModel) -> u64 {
+/// Adds the time from the end of a session's timeout to the decision to expire it.
+fn plus_decision(deadline: Deadline, health: &HealthModel) -> Deadline {
     let bounds = &health.bounds;
-    // One tick for rounding, and the margin of the longest session.
-    let late_ms = bounds.tick_ms + session_margin_ms(TIMEOUT_TICKS_MAX * bounds.tick_ms);
-    late_ms * NS_PER_MS + bounds.renewal_ns + bounds.response_ns
+    let margin_ms = session_margin_ms(TIMEOUT_TICKS_MAX * bounds.tick_ms);
+    deadline
+        .plus_ms("the longest session's margin", margin_ms)
+        .plus_ms("rounding to a tick", bounds.tick_ms)
+        .plus_ns(
+            "the last report of activity",
+            bounds.renewal_ns + bounds.response_ns,
+        )
 }
 
 /// When the session must have ended, if the leader is available. However long the earlier outages
 /// were, they extend a session no further than a heartbeat at their end.
-fn available_deadline_ns(
+fn available_deadline(
     session: &Session,
     is_decided: bool,
     tenure: &Tenure,
     health: &HealthModel,
-) -> Option<u64> {
+) -> Option<Deadline> {
     let running_ns = tenure
         .pauses
         .last()
         .map_or(tenure.established_ns, |pause| pause.end);
-    let start_ns = session
-        .active_ns
-        .max(running_ns)
-        .max(health.availability.leader_since?)
-        .max(health.stability.transfer_deadline_ns);
+    let start = Deadline::after("the client's last activity", session.active_ns)
+        .or_after("the leader's election or last pause", running_ns)
+        .or_after(
+            "the leader's return to health",
+            health.availability.leader_since?,
+        )
+        .or_after(
+            "the end of a transfer",
+            health.stability.transfer_deadline_ns,
+        );
     let commit_ns = u64::from(is_decided) * health.bounds.request_ns;
     // A stable cluster has no backlog, so it gets no extra time to commit.
     let stable_ns = health.stability.disturbed_ns + health.bounds.settle_ns;
-    Some(
-        stable_ns.clamp(start_ns, start_ns + commit_ns)
-            + session.timeout_ns_max
-            + decision_ns(health),
-    )
+    let backlog_ns = stable_ns.saturating_sub(start.due_ns()).min(commit_ns);
+    let deadline = start
+        .plus_ns("its timeout", session.timeout_ns_max)
+        .plus_ns("a backlog", backlog_ns);
+    Some(plus_decision(deadline, health))
 }
 
 /// The time in which one leader's timeouts run. It is sampled at the leader's steps, because the
@@ -211,32 +226,37 @@ impl ExpiryClock {
             .then(|| now_ns.saturating_sub(timeout_ns)..next_sample_ns)
     }
 
-    /// True if the leader should have decided to expire the session or, if it has, committed that.
-    fn has_missed(
+    /// When the leader must have decided to expire the session or, if it has, committed that.
+    fn deadline(
         &self,
         session: &Session,
         is_decided: bool,
         tenure: &Tenure,
         health: &HealthModel,
-        unnoticed_pauses_ns: u64,
-    ) -> bool {
-        let start_ns = session.active_ns.max(self.since_ns);
+    ) -> Option<Deadline> {
+        let start = Deadline::after("the client's last activity", session.active_ns)
+            .or_after("the leader's election", self.since_ns);
+        let start_ns = start.due_ns();
         let overlap = |outage: &Range<u64>| outage.end.saturating_sub(outage.start.max(start_ns));
         let mut suspended_ns = tenure.paused_ns(start_ns);
         if suspended_ns > 0 {
             suspended_ns += RECONNECT_TICKS * health.bounds.tick_ms * NS_PER_MS;
         }
         suspended_ns += self.outages_ns.iter().map(overlap).sum::<u64>();
-        suspended_ns += unnoticed_pauses_ns;
-        let mut deadline_ns = start_ns + session.timeout_ns_max + suspended_ns;
+        let mut deadline = start
+            .plus_ns("its timeout", session.timeout_ns_max)
+            .plus_ns("pauses and times without a quorum", suspended_ns);
         if is_decided {
-            let Some(available_ns) = health.availability.leader_since else {
-                return false;
-            };
+            let available_ns = health.availability.leader_since?;
             let can_commit_ns = available_ns.max(health.stability.transfer_deadline_ns);
-            deadline_ns = deadline_ns.max(can_commit_ns) + health.bounds.request_ns;
+            deadline = deadline
+                .plus_ns(
+                    "the wait for a healthy quorum",
+                    can_commit_ns.saturating_sub(deadline.due_ns()),
+                )
+                .plus_ns("the commit", health.bounds.request_ns);
         }
-        deadline_ns + decision_ns(health) < self.handled_ns
+        Some(plus_decision(deadline, health))
     }
 }
 

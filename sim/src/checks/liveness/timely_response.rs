@@ -8,6 +8,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::Exemption;
+use crate::setup::time_bounds::request_deadline;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
 #[derive(Default)]
@@ -38,8 +39,18 @@ impl Check for TimelyResponse {
                     "{request}, although that server has had a healthy leader and quorum since {}",
                     seconds(since_ns.unwrap_or(seen.at_ns))
                 );
+                let deadline = request_deadline(&health.bounds.delays, request.since)
+                    .or_after("the server's return to health", since_ns.unwrap_or(0))
+                    .or_after(
+                        "the end of a transfer",
+                        health.stability.transfer_deadline_ns,
+                    );
                 with_cluster_state(
-                    vec![what.into(), Evidence::stall(request.since)],
+                    vec![
+                        what.into(),
+                        Evidence::stall(request.since),
+                        deadline.explain(),
+                    ],
                     model,
                     &tick.outstanding,
                 )

@@ -76,6 +76,7 @@ fn explain(what: String, outcome: &TwinOutcome) -> Vec<Evidence> {
             "every host has resolved the names alike since {}",
             seconds(outcome.agreed_ns)
         ),
+        outcome.deadline.explain().text,
         describe("the old process", &outcome.old),
     ];
     lines.extend(
@@ -91,6 +92,7 @@ fn explain(what: String, outcome: &TwinOutcome) -> Vec<Evidence> {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::deadline::Deadline;
 
     fn ended(change: fn(&mut TwinOutcome)) -> Script {
         let process = |serves| TwinProcess {
@@ -102,6 +104,7 @@ mod tests {
         };
         let mut outcome = TwinOutcome {
             agreed_ns: 0,
+            deadline: Deadline::after("the start", 0),
             named: vec![process(true), process(true)],
             old: process(false),
             missing: Some(Vec::new()),

@@ -9,6 +9,7 @@ use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::scenario::move_ms;
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_checker::history::Body;
 use gamekeeper_io::time::NS_PER_MS;
@@ -46,11 +47,11 @@ fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
             && cause.start_ns < connection.ended_ns
             && run.began_ns(connection) < cause.healed_ns
     }) {
-        let Some((due_ns, condition)) = release_due(run, cause, connection.timeout_ms) else {
+        let Some((deadline, condition)) = release_due(run, cause, connection.timeout_ms) else {
             findings.count(Invariant::ClientReleased, Exemption::ShortFault.into());
             continue;
         };
-        let at_ns = due_ns.max(run.began_ns(connection));
+        let at_ns = deadline.due_ns().max(run.began_ns(connection));
         let is_only_cause = [cause.start_ns, at_ns]
             .iter()
             .all(|ns| acts_alone(run, cause, *ns));
@@ -66,7 +67,11 @@ fn check_release(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
             Invariant::ClientReleased,
             excuse(run, cause, at_ns) | Exemption::OverlappingFaults.when(!is_only_cause),
             connection.ended_ns <= at_ns,
-            || run.records(what(), connection, at_ns, "is still connected"),
+            || {
+                let mut records = run.records(what(), connection, at_ns, "is still connected");
+                records.push(deadline.explain());
+                records
+            },
         );
     }
 }
@@ -82,7 +87,6 @@ fn excuse(run: &ClientView<'_>, cause: &Cause, at_ns: u64) -> ExemptionSet {
 /// Checks the handshakes of an isolated server. A server without clients may queue the first one.
 fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings) {
     let due_ns = cause.start_ns + isolation_ms(run) * NS_PER_MS;
-    let bound_ns = run.delays.response_ms() * NS_PER_MS;
     let mut rejected_ns = None;
     for attempt in run.lost.iter().filter(|lost| {
         cause.servers == [lost.server as u16] && (due_ns..cause.healed_ns).contains(&lost.connected)
@@ -110,12 +114,14 @@ fn check_handshakes(run: &ClientView<'_>, cause: &Cause, findings: &mut Findings
             record: None,
         };
         let moment = Evidence::at(attempt.until, source, "tries another server".to_string());
-
+        let deadline = Deadline::after("the handshake", attempt.connected)
+            .or_after("the server's first rejection", since_ns)
+            .plus_ms("a response", run.delays.response_ms());
         findings.require_unless(
             Invariant::ClientReleased,
             exemptions,
-            attempt.until <= attempt.connected.max(since_ns) + bound_ns,
-            || vec![what.into(), moment],
+            attempt.until <= deadline.due_ns(),
+            || vec![what.into(), moment, deadline.explain()],
         );
     }
 }
@@ -151,34 +157,36 @@ fn release_due(
     run: &ClientView<'_>,
     cause: &Cause,
     timeout_ms: u64,
-) -> Option<(u64, &'static str)> {
+) -> Option<(Deadline, &'static str)> {
     let timing = &run.scenario.settings.timing;
-    let (since_ns, wait_ms, condition) = match cause.kind {
+    let (deadline, condition) = match cause.kind {
         CauseKind::Fault(Fault::StuckDisk { .. }) => {
             // A disk hangs only once it has something to write.
             let write = run.history.records.iter().find(|record| {
                 record.time >= cause.start_ns
                     && matches!(&record.body, Body::Invoke { op, .. } if op.is_transaction())
             })?;
-            (
-                write.time,
+            let deadline = Deadline::after("the next write", write.time).plus_ms(
+                "syncLimit and a tick",
                 (timing.sync_limit + 1) * timing.tick_ms,
-                "its disk had hung",
-            )
+            );
+            (deadline, "its disk had hung")
         }
         _ => {
             // The last renewal precedes the fault. The server's clock may run slow.
             let lease_ms = timeout_ms.saturating_sub(move_ms(timeout_ms));
             let kept_ms = lease_ms.min(timing.sync_limit * timing.tick_ms) * 101 / 100;
-            (
-                cause.start_ns,
-                isolation_ms(run).max(kept_ms),
-                "it had reached no other server",
-            )
+            let deadline = Deadline::after("the fault", cause.start_ns)
+                .plus_ms("noticing it", isolation_ms(run))
+                .plus_ms(
+                    "the rest of the lease",
+                    kept_ms.saturating_sub(isolation_ms(run)),
+                );
+            (deadline, "it had reached no other server")
         }
     };
     Some((
-        since_ns + (wait_ms + run.delays.response_ms()) * NS_PER_MS,
+        deadline.plus_ms("a response", run.delays.response_ms()),
         condition,
     ))
 }

@@ -1,19 +1,20 @@
 //! A finished run as its clients could see it.
 
+use crate::checks::liveness::no_disconnect::quote_reason;
 use crate::model::causes::{Cause, CauseKind, Severity};
 use crate::model::client_history::{ClientConnection, ClientConnections};
 use crate::model::cluster::ClusterModel;
 use crate::model::committed_log::CommittedLog;
 use crate::model::observation::{Fact, Observation};
-use crate::model::sessions::Sessions;
 use crate::record::client_records::cite;
 use crate::scenario::{Delays, Kind, Scenario, election_ms_max, silence_memory_ms};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_checker::history::History;
-use gamekeeper_core::base::SessionId;
+use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source};
 use gamekeeper_workload::LostConnection;
+use std::ops::Range;
 
 /// All that a promise may depend on.
 pub struct ClientView<'a> {
@@ -24,7 +25,7 @@ pub struct ClientView<'a> {
     pub connections: &'a ClientConnections,
     pub lost: &'a [LostConnection],
     pub log: &'a CommittedLog,
-    sessions: &'a Sessions,
+    model: &'a ClusterModel,
     /// See [`faults_end_ns`].
     pub end_ns: u64,
     /// The exemption of a plan that leaves the fault model. A divergence after the history has none.
@@ -50,7 +51,7 @@ impl<'a> ClientView<'a> {
             connections,
             lost: model.lost_connections(),
             log: model.log(),
-            sessions: model.sessions(),
+            model,
             end_ns: faults_end_ns(scenario),
             rollback: Exemption::DiskRollback.when(leaves_fault_model),
         })
@@ -63,7 +64,22 @@ impl<'a> ClientView<'a> {
 
     /// When the expiry of a connection's session was committed, if it has expired.
     pub fn expired_ns(&self, connection: &ClientConnection) -> Option<u64> {
-        self.sessions.expired_ns(SessionId(connection.session))
+        self.model
+            .sessions()
+            .expired_ns(SessionId(connection.session))
+    }
+
+    /// The exemption of a server that was far behind at some time in the interval, or just before.
+    pub fn lag(&self, server: u16, interval_ns: Range<u64>) -> ExemptionSet {
+        let way_ns = self.delays.response_ms() * NS_PER_MS;
+        let interval_ns = interval_ns.start.saturating_sub(way_ns)..interval_ns.end;
+        let closes = &self.model.server(ServerId(server)).closes;
+        Exemption::LearnerBehind.when(closes.was_behind(interval_ns))
+    }
+
+    /// See [`quote_reason`].
+    pub fn reason(&self, lost: &LostConnection) -> Option<Evidence> {
+        quote_reason(lost, self.model)
     }
 
     pub fn began_ns(&self, connection: &ClientConnection) -> u64 {

@@ -84,10 +84,13 @@ fn check_loss(run: &ClientView<'_>, lost: &LostConnection, findings: &mut Findin
     // its timeout.
     let is_impatient =
         lost.is_timeout() && (1..3 * run.delays.write_ms()).contains(&lost.timeout_ms);
+    let lag = run.lag(lost.server as u16, lost.until..lost.until);
+    let mut records = vec![what.into(), Evidence::at(lost.until, source, moment)];
+    records.extend(run.reason(lost));
     findings.forbid_unless(
         Invariant::ConnectionKept,
-        exemptions | run.rollback | Exemption::ShortSession.when(is_impatient),
-        Some(vec![what.into(), Evidence::at(lost.until, source, moment)]),
+        exemptions | lag | run.rollback | Exemption::ShortSession.when(is_impatient),
+        Some(records),
     );
 }
 

@@ -11,7 +11,9 @@ use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{FactKind, Observation};
 use crate::record::client_records::cite;
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::{Exemption, ExemptionSet};
+use crate::setup::time_bounds::request_deadline;
 use gamekeeper_checker::history::{Body, SessionEvent};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
@@ -37,6 +39,14 @@ impl Check for Latency {
             check_latency(run, findings);
         }
     }
+}
+
+/// The wait for one response.
+struct Wait {
+    ns: Range<u64>,
+    /// The time that the client needs to notice a dead connection.
+    notice_ms: u64,
+    exemptions: ExemptionSet,
 }
 
 /// Checks the wait for each request. That of a pipelined one begins at the previous response.
@@ -71,11 +81,12 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
         if wait_ns.is_empty() {
             continue;
         }
-        let records = |what: String| {
+        let records = |what: String, deadline: Deadline| {
             vec![
                 what.into(),
                 cite(run.history, request),
                 cite(run.history, index),
+                deadline.explain(),
             ]
         };
         // A response shows that the client was not waiting on a dead connection.
@@ -86,9 +97,17 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
                 .copied()
                 .unwrap_or(run.history.header.timeout_ms_max),
         };
-        check_settled_wait(run, &wait_ns, notice_ms, records, findings);
+        let lag = record.server.map_or(ExemptionSet::NONE, |server| {
+            run.lag(server as u16, wait_ns.clone())
+        });
+        let wait = Wait {
+            ns: wait_ns,
+            notice_ms,
+            exemptions: run.rollback | lag,
+        };
+        check_settled_wait(run, &wait, records, findings);
         for cause in run.causes {
-            check_disk_wait(run, cause, &wait_ns, notice_ms, records, findings);
+            check_disk_wait(run, cause, &wait, records, findings);
         }
     }
 }
@@ -96,28 +115,28 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
 /// `LatencyRecovers`.
 fn check_settled_wait(
     run: &ClientView<'_>,
-    wait_ns: &Range<u64>,
-    notice_ms: u64,
-    records: impl Fn(String) -> Vec<Evidence>,
+    wait: &Wait,
+    records: impl Fn(String, Deadline) -> Vec<Evidence>,
     findings: &mut Findings,
 ) {
     let bound_ns = run.delays.request_ms() * NS_PER_MS;
     // A server that has granted a session has completed its bootstrap.
     let is_settled = |ns| {
-        run.causes_at(ns, notice_ms)
+        run.causes_at(ns, wait.notice_ms)
             .iter()
             .all(|cause| cause.kind == CauseKind::Bootstrap)
     };
-    let has_settled = is_settled(wait_ns.end.saturating_sub(bound_ns)) && is_settled(wait_ns.end);
+    let has_settled = is_settled(wait.ns.end.saturating_sub(bound_ns)) && is_settled(wait.ns.end);
     findings.require_unless(
         Invariant::LatencyRecovers,
-        run.rollback | Exemption::RecentFault.when(!has_settled),
-        wait_ns.end <= wait_ns.start + bound_ns,
+        wait.exemptions | Exemption::RecentFault.when(!has_settled),
+        wait.ns.end <= wait.ns.start + bound_ns,
         || {
-            records(format!(
+            let what = format!(
                 "a request waited for more than {} after the ensemble had settled",
                 seconds(bound_ns)
-            ))
+            );
+            records(what, request_deadline(&run.delays, wait.ns.start))
         },
     );
 }
@@ -126,9 +145,8 @@ fn check_settled_wait(
 fn check_disk_wait(
     run: &ClientView<'_>,
     cause: &Cause,
-    wait_ns: &Range<u64>,
-    notice_ms: u64,
-    records: impl Fn(String) -> Vec<Evidence>,
+    wait: &Wait,
+    records: impl Fn(String, Deadline) -> Vec<Evidence>,
     findings: &mut Findings,
 ) {
     let CauseKind::Fault(Fault::StuckDisk { target } | Fault::SlowDisk { target, .. }) = cause.kind
@@ -142,10 +160,17 @@ fn check_disk_wait(
         .saturating_sub(run.delays.commit_ms() * NS_PER_MS);
     let sync_limit_ns = settings.timing.sync_limit * settings.timing.tick_ms * NS_PER_MS;
     let step_down_ns = behind_ns + sync_limit_ns * 99 / 100;
-    // A request may wait for one other write, and its response for a lease renewal.
-    let bound_ns = (2 * run.delays.response_ms() + run.delays.renewal_ms()) * NS_PER_MS;
-    let due_ns = wait_ns.start.max(cause.start_ns) + bound_ns;
-    if target != Target::Leader || wait_ns.end <= cause.start_ns || cause.end_ns <= wait_ns.start {
+    let deadline = Deadline::after("the request", wait.ns.start)
+        .or_after("the fault", cause.start_ns)
+        .plus_ms(
+            "its response and one before it",
+            2 * run.delays.response_ms(),
+        )
+        .plus_ms("a lease renewal", run.delays.renewal_ms())
+        .plus_ms("the client's transfers", run.delays.client_transfer_ms);
+    let due_ns = deadline.due_ns();
+    let bound_ns = due_ns - wait.ns.start.max(cause.start_ns);
+    if target != Target::Leader || wait.ns.end <= cause.start_ns || cause.end_ns <= wait.ns.start {
         return;
     }
     let undue = Exemption::TooFewVoters.when(cause.voters.len() < 3)
@@ -154,7 +179,7 @@ fn check_disk_wait(
     if undue != ExemptionSet::NONE {
         return findings.count(Invariant::LeaderOutlastsDisk, undue);
     }
-    let is_only_cause = run.causes_at(due_ns, notice_ms).len() == 1;
+    let is_only_cause = run.causes_at(due_ns, wait.notice_ms).len() == 1;
     let may_lack_space = run
         .causes
         .iter()
@@ -167,7 +192,7 @@ fn check_disk_wait(
         });
     let writes = run.log.sizes_during(behind_ns..due_ns);
     let lag_bytes: u64 = writes.map(|bytes| bytes + LAG_BYTES_PER_WRITE).sum();
-    let exemptions = run.rollback
+    let exemptions = wait.exemptions
         | Exemption::OverlappingFaults.when(!is_only_cause)
         | Exemption::ConfigurationWaits.when(run.log.reconfigures_during(behind_ns..due_ns))
         | Exemption::MayLackSpace.when(may_lack_space)
@@ -182,8 +207,8 @@ fn check_disk_wait(
     findings.require_unless(
         Invariant::LeaderOutlastsDisk,
         exemptions,
-        wait_ns.end <= due_ns,
-        || records(what()),
+        wait.ns.end <= due_ns,
+        || records(what(), deadline),
     );
 }
 

@@ -47,7 +47,10 @@ fn check_expiry(run: &ClientView<'_>, connection: &ClientConnection, findings: &
     let at_ns = expired_ns.unwrap_or(connection.ended_ns.min(alive_ns));
     let causes = run.causes_at(at_ns, connection.timeout_ms);
     let can_move = run.delays.renewal_ms() + 2 * run.delays.client_round_trip_ms < MOVE_MS_MIN;
+    // A client that has lost its server for that reason may know no other.
+    let lag = run.lag(connection.server, connection.ended_ns.min(at_ns)..at_ns);
     let exemptions = run.rollback
+        | lag
         | Exemption::OverlappingFaults.when(causes.len() > 1)
         | Exemption::SevereFault.when(!causes.iter().all(|cause| is_survivable(cause)))
         | Exemption::SlowMove.when(!causes.is_empty() && !can_move)

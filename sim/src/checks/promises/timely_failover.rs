@@ -13,6 +13,7 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::servers::ServerModel;
 use crate::record::cluster_state::with_cluster_state;
 use crate::scenario::Kind;
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{Epoch, ServerId};
 use gamekeeper_reports::rundir::{Evidence, seconds};
@@ -152,7 +153,9 @@ impl Failover {
                 seconds(deadline_ns)
             );
             let stall = Evidence::stall(failure.start_ns);
-            with_cluster_state(vec![what.into(), stall], model, &[])
+            let deadline = Deadline::after("the fault", failure.start_ns);
+            let deadline = model.health().bounds.plus_failover(deadline);
+            with_cluster_state(vec![what.into(), stall, deadline.explain()], model, &[])
         });
         true
     }

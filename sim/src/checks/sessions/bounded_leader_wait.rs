@@ -6,8 +6,10 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::Mono;
+use gamekeeper_io::time::NS_PER_MS;
 
 #[derive(Default)]
 struct BoundedLeaderWait {
@@ -42,11 +44,15 @@ impl Check for BoundedLeaderWait {
             let exemptions = Exemption::ReadOnlyMode.when(first.is_read_only);
             let is_in_time = waited_ms <= first.timeout_ms * 2 / 3;
             findings.require_unless(Invariant::BoundedLeaderWait, exemptions, is_in_time, || {
-                seen.cite(format!(
+                let what = format!(
                     "keeps the connection of session {:#x}, whose timeout is {} ms, after \
                      {waited_ms} ms without a leader",
                     first.session.0, first.timeout_ms
-                ))
+                );
+                let since_ns = seen.at_ns.saturating_sub(waited_ms * NS_PER_MS);
+                let deadline = Deadline::after("the loss of its leader", since_ns)
+                    .plus_ms("two thirds of the timeout", first.timeout_ms * 2 / 3);
+                vec![seen.cite(what), deadline.explain()]
             });
         }
     }

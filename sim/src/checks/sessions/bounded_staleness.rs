@@ -6,6 +6,7 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_io::time::NS_PER_MS;
@@ -37,8 +38,8 @@ impl Check for BoundedStaleness {
                     let config = &model.process(seen).config().zab;
                     let behind_ns = seen.at_ns - missing.at_ns;
                     // The server's clock may run slow by the tolerated drift.
-                    let is_fresh =
-                        behind_ns / NS_PER_MS <= config.sync_limit * config.tick_ms * 101 / 100;
+                    let limit_ms = config.sync_limit * config.tick_ms * 101 / 100;
+                    let is_fresh = behind_ns / NS_PER_MS <= limit_ms;
                     let exemptions =
                         Exemption::ReadOnlyMode.when(step.server.service_state().is_read_only);
                     findings.require_unless(
@@ -46,13 +47,16 @@ impl Check for BoundedStaleness {
                         exemptions,
                         is_fresh,
                         || {
-                            seen.cite(format!(
+                            let what = format!(
                                 "serves session {:#x} without having applied zxid {}, which was \
                                  committed {} ago",
                                 session.0,
                                 missing.zxid,
                                 seconds(behind_ns)
-                            ))
+                            );
+                            let deadline = Deadline::after("that commit", missing.at_ns)
+                                .plus_ms("syncLimit and 1% for drift", limit_ms);
+                            vec![seen.cite(what), deadline.explain()]
                         },
                     );
                 }

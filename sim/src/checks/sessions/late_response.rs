@@ -113,7 +113,11 @@ impl Check for LateResponse {
                 Frame::Response => (seen.at_ns - reported_ns.max(self.led_ns)) / NS_PER_MS,
                 Frame::Notification => self.renewals.age_ms(grant.session, step.now.mono),
             };
-            let is_in_time = age_ms <= timeout_ms / 3 + session_margin_ms(timeout_ms);
+            let margin_ms = session_margin_ms(timeout_ms);
+            // The server with the fastest clock may lead next, and then expires the session early.
+            let drift_ppm = model.scenario().clock.drift_ppm_max;
+            let early_ms = (timeout_ms + margin_ms) * drift_ppm / (1_000_000 + drift_ppm);
+            let is_in_time = age_ms + early_ms <= timeout_ms / 3 + margin_ms;
             let ping_due = connections[conn].last_frame_at.plus_ms(timeout_ms / 3);
             let has_stopped_pinging = self.renewals.reported_at > ping_due;
             let (may_leave, act, lack) = match kind {

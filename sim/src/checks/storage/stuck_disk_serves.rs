@@ -9,6 +9,7 @@ use crate::checks::invariant::Invariant;
 use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::setup::deadline::Deadline;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::replication::zab::status::PeerState;
 use gamekeeper_core::server::Input;
@@ -54,15 +55,16 @@ impl Check for StuckDiskServes {
                 }
                 if let Some(Input::Timer) = step.input
                     && step.server.role() != Role::Halted
-                    && let Some(stuck_ms) = stuck_ms(seen, model)
+                    && let Some((stuck_ms, deadline)) = find_stall(seen, model)
                 {
                     let stuck = seconds(stuck_ms * NS_PER_MS);
                     let serves = step.server.role().serves();
                     findings.require(Invariant::StuckDiskServes, !serves, || {
-                        seen.cite(format!(
+                        let what = format!(
                             "still serves clients, although its log I/O has been stalled for \
                              {stuck}"
-                        ))
+                        );
+                        vec![seen.cite(what), deadline.explain()]
                     });
                 }
             }
@@ -71,18 +73,29 @@ impl Check for StuckDiskServes {
     }
 }
 
-/// How long the log has been waiting for the disk, if the server must have noticed that.
-fn stuck_ms(seen: &Observation<'_>, model: &ClusterModel) -> Option<u64> {
+/// If the server must have noticed that its log waits for the disk, the wait in ms and its deadline.
+fn find_stall(seen: &Observation<'_>, model: &ClusterModel) -> Option<(u64, Deadline)> {
     let process = model.process(seen);
     let config = process.config();
     let since_ns = process.io.log_waits_since_ns()?;
     let stuck_ms = process.pauses.running_ns(since_ns..seen.at_ns) / NS_PER_MS;
+    let sync_limit_ms = config.zab.sync_limit * config.zab.tick_ms;
     // A server detects the stall by its next tick.
-    let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
-    let sole_bound_ms = u64::from(config.service.timeouts.max_ms) + 2 * config.zab.tick_ms;
-    let is_stuck = stuck_ms > bound_ms
-        && (stuck_ms > sole_bound_ms || !model.voters().is_sole_voter(seen.server()));
-    is_stuck.then_some(stuck_ms)
+    let detection_ms = 2 * config.zab.tick_ms;
+    if stuck_ms <= sync_limit_ms + detection_ms {
+        return None;
+    }
+    let sole_ms = if model.voters().is_sole_voter(seen.server()) {
+        u64::from(config.service.timeouts.max_ms).saturating_sub(sync_limit_ms)
+    } else {
+        0
+    };
+    let deadline = Deadline::after("the disk's last progress", since_ns)
+        .plus_ms("syncLimit", sync_limit_ms)
+        .plus_ms("a sole voter's rest of the longest session", sole_ms)
+        .plus_ms("two ticks", detection_ms)
+        .plus_ns("pauses", process.pauses.paused_ns(since_ns..seen.at_ns));
+    (stuck_ms > sync_limit_ms + sole_ms + detection_ms).then_some((stuck_ms, deadline))
 }
 
 #[cfg(test)]

@@ -75,14 +75,16 @@ impl Conductor {
             conductor.trees_are_equal(&all)
                 || conductor.bytes_to_catch_up(full.server) > full.capacity_bytes
         };
-        if !self.run_until_done(self.converge_deadline(), is_done).await {
-            self.time_out(format!(
+        let deadline = self.converge_deadline("the convergence of the others");
+        if !self.run_until_done(deadline.due_ns(), is_done).await {
+            let what = format!(
                 "server {} did not catch up, although it needs at most {} of the {} bytes of its \
                  full disk",
                 full.server,
                 self.bytes_to_catch_up(full.server),
                 full.capacity_bytes
-            ));
+            );
+            self.time_out(what, deadline);
         }
     }
 

@@ -37,8 +37,8 @@ impl Conductor {
         }
         // The incident may end the run, which would be vacuous if faults had blocked all clients.
         let has_success = |conductor: &Conductor| conductor.recorder.has_success();
-        self.run_until_done(self.converge_deadline(), has_success)
-            .await;
+        let deadline = self.converge_deadline("the start of the incident");
+        self.run_until_done(deadline.due_ns(), has_success).await;
         self.end_ticks(Exemption::StorageIncident);
         if has_unmounted_logs && !self.run_without_logs(election_ms).await {
             return false;
@@ -228,9 +228,13 @@ impl Conductor {
 
     /// Waits for [`Conductor::has_all_members`]. Returns false if the run has failed.
     async fn await_members(&mut self, since: &str) -> bool {
-        let is_done = self.run_until_done(self.converge_deadline(), Conductor::has_all_members);
+        let deadline = self.converge_deadline("the end of the incident");
+        let is_done = self.run_until_done(deadline.due_ns(), Conductor::has_all_members);
         if !is_done.await {
-            self.time_out(format!("some members did not rejoin after {since}"));
+            self.time_out(
+                format!("some members did not rejoin after {since}"),
+                deadline,
+            );
         }
         !self.has_failed()
     }

@@ -24,6 +24,7 @@ use crate::scenario::{
     session_margin_ms,
 };
 use crate::setup::config;
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use bytes::Bytes;
 use gamekeeper_client::{Client, State};
@@ -240,9 +241,11 @@ impl Conductor {
             let members: Vec<ServerId> =
                 self.stream.model().deployment().desired.members().collect();
             let equal = |conductor: &Conductor| conductor.trees_are_equal(&members);
-            if !self.run_until_done(self.converge_deadline(), equal).await {
+            let deadline = self.converge_deadline("the operator's last step");
+            if !self.run_until_done(deadline.due_ns(), equal).await {
                 self.time_out(
                     "the servers' trees did not converge after recovery from quorum loss".into(),
+                    deadline,
                 );
             }
         }
@@ -250,14 +253,20 @@ impl Conductor {
 
     /// Waits until the operator has finished its steps. Returns false if the run has failed.
     async fn await_operator(&mut self, since: &str) -> bool {
-        let bound_ns = (self.scenario.phases.recovery_ms + self.operator.waits_ms()) * NS_PER_MS;
-        let deadline_ns = self.world.now_ns() + bound_ns;
+        let deadline = self
+            .converge_deadline("the start of that wait")
+            .plus_ms("the operator's own waits", self.operator.waits_ms());
+        let deadline_ns = deadline.due_ns();
+        let bound_ns = deadline_ns - self.world.now_ns();
         let is_idle = |conductor: &Conductor| !conductor.operator.is_busy();
         let is_done = self.run_until_done(deadline_ns, is_idle).await;
         if !is_done {
             let bound = seconds(bound_ns);
             let waits = self.operator.describe();
-            self.time_out(format!("{bound} after {since}, the operator still {waits}"));
+            self.time_out(
+                format!("{bound} after {since}, the operator still {waits}"),
+                deadline,
+            );
         }
         is_done
     }
@@ -285,7 +294,7 @@ impl Conductor {
         if !has_bootstrapped(self) {
             self.nemesis.heal_all(&mut self.injector);
             self.injector.heal();
-            let deadline_ns = self.converge_deadline();
+            let deadline_ns = self.converge_deadline("the end of the faults").due_ns();
             self.run_until_done(deadline_ns, has_bootstrapped).await;
         }
         let running = self.nemesis.heal(&mut self.injector);
@@ -359,9 +368,10 @@ impl Conductor {
         self.has_timed_out || self.stream.is_violated()
     }
 
-    /// The time by which a recovery that begins now must be complete.
-    fn converge_deadline(&self) -> u64 {
-        self.world.now_ns() + self.scenario.phases.recovery_ms * NS_PER_MS
+    /// The time by which a recovery must be complete that begins now, with `event`.
+    fn converge_deadline(&self, event: &'static str) -> Deadline {
+        Deadline::after(event, self.world.now_ns())
+            .plus_ms("`phases.recovery_ms`", self.scenario.phases.recovery_ms)
     }
 
     /// Runs until a point in virtual time, or until an invariant is violated.
@@ -519,7 +529,8 @@ impl Conductor {
 
     /// Waits until a new write commits, all clients have finished, and all trees are equal.
     async fn converge(&mut self, survivors: &[ServerId]) {
-        let deadline_ns = self.converge_deadline();
+        let deadline = self.converge_deadline("the end of the faults");
+        let deadline_ns = deadline.due_ns();
         let bound = seconds(self.scenario.phases.recovery_ms * NS_PER_MS);
         let late = |what: &str| format!("{what} within {bound} after the faults ended");
         let wrote: Arc<Mutex<Option<String>>> = Arc::default();
@@ -547,17 +558,17 @@ impl Conductor {
             // were still active.
             let last_commit_ns = self.stream.model().log().last_commit_ns();
             self.stall_ns = self.stall_ns.min(last_commit_ns);
-            return self.time_out(late("a new client could not write"));
+            return self.time_out(late("a new client could not write"), deadline);
         }
         self.stop.set();
         let have_finished = |conductor: &Conductor| conductor.first_unfinished().is_none();
         if !self.run_until_done(deadline_ns, have_finished).await {
             let client = self.describe_unfinished().unwrap_or_default();
-            return self.time_out(late(&format!("{client} did not finish")));
+            return self.time_out(late(&format!("{client} did not finish")), deadline);
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
         if !self.run_until_done(deadline_ns, equal).await {
-            return self.time_out(late("the servers' trees did not converge"));
+            return self.time_out(late("the servers' trees did not converge"), deadline);
         }
         let are_all_up =
             survivors.len() == self.stream.model().deployment().desired.members().count();
@@ -567,7 +578,10 @@ impl Conductor {
                 && (!are_all_up || model.voters().are_voters_admitted())
         };
         if !self.run_until_done(deadline_ns, is_settled).await {
-            self.time_out(late("the ensemble did not have the desired voters"));
+            self.time_out(
+                late("the ensemble did not have the desired voters"),
+                deadline,
+            );
         }
     }
 
@@ -607,7 +621,7 @@ impl Conductor {
         zxids.len() == 1 && digests.len() <= 1
     }
 
-    fn time_out(&mut self, what: String) {
+    fn time_out(&mut self, what: String, deadline: Deadline) {
         if self.stream.is_violated() {
             return;
         }
@@ -615,6 +629,7 @@ impl Conductor {
         self.stream.report(Fact::TimedOut {
             what: &what,
             since_ns: self.stall_ns,
+            deadline: &deadline,
             outstanding: &self.recorder.outstanding(),
         });
     }
@@ -653,7 +668,9 @@ impl Conductor {
                 *lock(&result) = Some(reads);
             }
         });
-        let deadline_ns = self.world.now_ns() + reads_ms_max * NS_PER_MS;
+        let deadline = Deadline::after("the first read", self.world.now_ns())
+            .plus_ms("the reads of each server, and a session", reads_ms_max);
+        let deadline_ns = deadline.due_ns();
         let done = |_: &Conductor| lock(&read).is_some();
         self.run_until_done(deadline_ns, done).await;
         let mut reads = lock(&read).take();
@@ -667,11 +684,14 @@ impl Conductor {
                 let missed: Vec<String> = reads.missed.iter().map(u32::to_string).collect();
                 let bound = seconds(read_ms_max * NS_PER_MS);
                 let missed = missed.join(", ");
-                self.time_out(format!("servers {missed} could not be read within {bound}"));
+                self.time_out(
+                    format!("servers {missed} could not be read within {bound}"),
+                    deadline,
+                );
             }
             None => {
                 let bound = seconds(reads_ms_max * NS_PER_MS);
-                self.time_out(format!("the final reads took over {bound}"));
+                self.time_out(format!("the final reads took over {bound}"), deadline);
             }
         }
     }

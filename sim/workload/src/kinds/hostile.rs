@@ -183,7 +183,7 @@ async fn visit<R: Runtime>(
     if actor.chance(10) {
         // The session may expire in the meantime.
         let idle_ms = connection.session.timeout_ms as u64 * 5 / 4;
-        limit.run(idle_ms, pending::<()>()).await;
+        limit.run(idle_ms, actor.stop.wait()).await;
     }
     match actor.rng.random_range(0..100) {
         0..30 => {

@@ -135,11 +135,6 @@ async fn use_protected<R: Runtime>(actor: &mut Actor<R>) {
         actor
             .submit(Request::set_data(PROTECTED, value, stat.version))
             .await;
-        // Do not pause after the stop signal. The deadline for clients to finish allows for only
-        // one pause, and this client may already have taken it.
-        if !actor.should_continue() {
-            return;
-        }
         actor.think().await;
     }
 }

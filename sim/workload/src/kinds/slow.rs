@@ -14,7 +14,7 @@ use crate::time_limit::TimeLimit;
 use bytes::{Buf, BufMut, BytesMut};
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{ConnectRequest, ReplyHeader, Request, frame_bytes, xid};
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Runtime, race};
 use rand::RngExt;
 use std::future::poll_fn;
 use std::ops::Range;
@@ -192,9 +192,8 @@ async fn read_slowly<R: Runtime>(
             send_pipeline(actor, proxy, path, pending.clone());
         }
         proxy.send(&Request::Ping, xid::PING);
-        let ended = limit
-            .run(interval_ms, poll_fn(|cx| proxy.poll_relay(cx)))
-            .await;
+        let relay = race(poll_fn(|cx| proxy.poll_relay(cx)), actor.stop.wait());
+        let ended = limit.run(interval_ms, relay).await;
         if ended.is_some() {
             break;
         }

@@ -1,0 +1,101 @@
+//! What explains the connections that a server has closed, across its processes.
+
+use super::committed_log::CommittedLog;
+use super::observation::{Fact, Observation};
+use super::process::Process;
+use gamekeeper_core::base::event::{Notice, Role};
+use gamekeeper_core::base::{Event, Offender, SessionId};
+use gamekeeper_core::server::Output;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_workload::LostConnection;
+use std::net::SocketAddr;
+use std::ops::Range;
+
+/// A reason that the server has logged.
+struct Logged {
+    at_ns: u64,
+    /// `None` if the reason concerns all clients.
+    session: Option<SessionId>,
+    text: &'static str,
+}
+
+#[derive(Default)]
+pub struct Closes {
+    logged: Vec<Logged>,
+    /// When the server was a learner whose oldest unapplied commit was half of `syncLimit` old. The
+    /// last interval ends at `u64::MAX` until a tick has seen the server catch up.
+    behind_ns: Vec<Range<u64>>,
+}
+
+impl Closes {
+    /// The last reason that the server logged for this connection or, without one, for leaving its role.
+    pub fn reason(&self, lost: &LostConnection) -> Option<&'static str> {
+        let during = |session: Option<SessionId>| {
+            self.logged.iter().rfind(|logged| {
+                logged.session == session && (lost.connected..=lost.until).contains(&logged.at_ns)
+            })
+        };
+        let logged = during(Some(SessionId(lost.session))).or_else(|| during(None))?;
+        Some(logged.text)
+    }
+
+    /// True if the server was so far behind at some time in the interval that it could not prove to be
+    /// within `syncLimit`.
+    pub fn was_behind(&self, interval_ns: Range<u64>) -> bool {
+        self.behind_ns
+            .iter()
+            .any(|behind| behind.start <= interval_ns.end && interval_ns.start <= behind.end)
+    }
+
+    #[inline(always)]
+    pub(super) fn apply(&mut self, seen: &Observation<'_>, process: &Process) {
+        // The state machine's notice precedes its close. The driver's is only an event.
+        let (Fact::Output(_, Output::Event(Event::Notice(notice)))
+        | Fact::Event(Event::Notice(notice))) = seen.fact
+        else {
+            return;
+        };
+        let session_at = |addr: &SocketAddr| {
+            let mut connections = process.connections.iter();
+            let open = connections.find(|c| c.addr == *addr && !c.is_closed)?;
+            open.grant.map(|grant| Some(grant.session))
+        };
+        let (session, text) = match notice {
+            Notice::ClientRejected { addr, reason } => (session_at(addr), *reason),
+            Notice::LimitExceeded(limit, Offender::Address(addr)) => {
+                (session_at(addr), limit.name())
+            }
+            Notice::RoleEnded(reason) => (Some(None), *reason),
+            _ => return,
+        };
+        if let Some(session) = session {
+            self.logged.push(Logged {
+                at_ns: seen.at_ns,
+                session,
+                text,
+            });
+        }
+    }
+
+    pub(super) fn tick(&mut self, now_ns: u64, process: &Process, log: &CommittedLog) {
+        let reported = &process.reported;
+        let is_learner = matches!(
+            reported.role,
+            Some(Role::Following { .. } | Role::Observing { .. })
+        );
+        let applied = reported.applied.filter(|_| is_learner);
+        let since_ns = applied.and_then(|zxid| log.next_after(zxid)).map(|oldest| {
+            let config = &process.config().zab;
+            oldest.at_ns + config.sync_limit * config.tick_ms * NS_PER_MS / 2
+        });
+        let open = self
+            .behind_ns
+            .last_mut()
+            .filter(|last| last.end == u64::MAX);
+        match (open, since_ns.filter(|since_ns| *since_ns <= now_ns)) {
+            (Some(open), None) => open.end = now_ns,
+            (None, Some(since_ns)) => self.behind_ns.push(since_ns..u64::MAX),
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+    }
+}
