@@ -186,13 +186,17 @@ mod tests {
 
     #[test]
     fn a_response_leaves_within_a_third_of_the_timeout_and_the_margin() {
-        let (mut script, conn) = client_of_follower(Invariant::LateResponse);
-        script.advance_ms(11_000);
-        script.emit(2, &[pong(conn)]);
-        script.assert_holds(Invariant::LateResponse);
-        script.advance_ms(1);
-        script.emit(2, &[pong(conn)]);
-        script.assert_violates(Invariant::LateResponse);
+        // A clock that is 0.5% fast counts 31 s in 154 ms less.
+        for (drift_ppm, limit_ms) in [(0, 11_000), (5_000, 10_846)] {
+            let (mut script, conn) =
+                client_of_drifting_follower(Invariant::LateResponse, drift_ppm);
+            script.advance_ms(limit_ms);
+            script.emit(2, &[pong(conn)]);
+            script.assert_holds(Invariant::LateResponse);
+            script.advance_ms(1);
+            script.emit(2, &[pong(conn)]);
+            script.assert_violates(Invariant::LateResponse);
+        }
     }
 
     #[test]

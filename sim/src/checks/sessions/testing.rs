@@ -9,7 +9,11 @@ use gamekeeper_core::server::Output;
 /// Server 1 leads, and has committed [`SESSION`] with a timeout of 30 s. Its client is connected to
 /// server 2, which has applied nothing.
 pub fn client_of_follower(invariant: Invariant) -> (Script, ConnId) {
-    let mut script = Script::checking(invariant);
+    client_of_drifting_follower(invariant, 0)
+}
+
+pub fn client_of_drifting_follower(invariant: Invariant, drift_ppm_max: u64) -> (Script, ConnId) {
+    let mut script = Script::checking_in(invariant, |it| it.clock.drift_ppm_max = drift_ppm_max);
     script.elect(1, 1, &[2, 3]);
     script.open_session(1, SESSION, 30_000);
     let conn = script.connect(2, SESSION, 30_000);
