@@ -56,7 +56,7 @@ END
 }
 
 power_cut='{ at_ms = 2000, for_ms = 200, fault = { kind = "kill", target = "server 1", mode = "power-cut" } }'
-terminate='{ at_ms = 1000, for_ms = 5000, fault = { kind = "terminate", target = "server 1" } }'
+terminate='{ at_ms = 1000, fault = { kind = "terminate", target = "server 1" } }'
 
 check_probes() { compare probe.sh; }
 

@@ -17,7 +17,7 @@ javac Server.java
 cat >scenario.toml <<END
 plan = [
     { at_ms = 0, for_ms = 100, fault = { kind = "kill", target = "server 1" } },
-    { at_ms = 4000, for_ms = 100, fault = { kind = "terminate", target = "server 2" } },
+    { at_ms = 4000, fault = { kind = "terminate", target = "server 2" } },
 ]
 END
 failed=0

@@ -4,8 +4,9 @@
 
 const plot = $("latency");
 const STRIP = 14, PLOT_HEIGHT = 170, PLOT_MARGIN = 6;
-// The results differ in shape as well as in colour. Later ones are painted over earlier ones.
-const SHAPES = { ok: "m-1.5,-1.5 h3 v3 h-3 z", failed: "m0,-3 l3,3 l-3,3 l-3,-3 z", unknown: "m0,-4 l4,7 h-8 z" };
+// The results differ in shape as well as in colour. Later ones are painted over earlier ones, and
+// failures come first, because clients provoke most of them on purpose.
+const SHAPES = { failed: "m0,-2 l2,2 l-2,2 l-2,-2 z", ok: "m-1.5,-1.5 h3 v3 h-3 z", unknown: "m0,-4 l4,7 h-8 z" };
 const operations = run.lanes.flatMap((lane) =>
   // An operation may take no virtual time, which a logarithmic axis cannot show.
   lane.operations.map(([from, until, result]) => ({ from, until, result, lane, latency: Math.max(until - from, 1) })));
@@ -23,7 +24,8 @@ function ticks() {
   return Array.from({ length: Math.floor(run.end / step) + 1 }, (_, tick) => tick * step);
 }
 
-// Returns the rows above the plot: one for each kind of fault, and one for servers that are down.
+// Returns the rows above the plot: one for each kind of fault, one for servers that are down, and
+// one each for the longest write gap and the expired sessions.
 function faultStrips() {
   const begun = run.faults
     .filter((fault) => fault.kind)
@@ -34,7 +36,12 @@ function faultStrips() {
   const outages = run.lanes.flatMap((lane) => lane.spans
     .filter(([state, { from }]) => (state === "down" || state === "halted") && from > 0)
     .map(([state, span]) => ({ ...span, text: `${lane.name} is ${state}` })));
-  return outages.length ? [...rows, { name: "server down", ink: "dim", intervals: outages }] : rows;
+  const effects = [
+    { name: "server down", ink: "dim", intervals: outages },
+    { name: "write gap", ink: "cited", intervals: run.gaps },
+    { name: "expiry", ink: "cited", intervals: run.expiries },
+  ];
+  return [...rows, ...effects.filter((row) => row.intervals.length)];
 }
 
 // Returns one point for each result and square of two pixels, so that the cost of painting and of

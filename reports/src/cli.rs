@@ -127,6 +127,13 @@ impl RunArguments {
                 timeline::lines(&entries, &lanes.names)
             }
             (None, None) if self.json => serde_json::to_string(&summary)? + "\n",
+            // The page has everything else.
+            (None, None) if self.out.is_some() && !self.verbose => {
+                format!(
+                    "verdict    {}\n",
+                    timeline::printable(&run.outcome.verdict.to_string())
+                )
+            }
             (None, None) if run.outcome.verdict == Verdict::Valid && !self.verbose => {
                 summary.brief()
             }
@@ -135,7 +142,7 @@ impl RunArguments {
         print(&text)?;
         match &self.out {
             Some(file) if self.json => print_error(&format!("page       {}", file.display())),
-            Some(file) => print(&format!("\npage       {}\n", file.display()))?,
+            Some(file) => print(&format!("page       {}\n", file.display()))?,
             None => {}
         }
         Ok(())

@@ -24,6 +24,9 @@ pub struct Election {
     /// The number of transactions of this epoch that any server delivered. If several clusters
     /// have used this epoch, only the leader's deliveries count.
     pub commits: usize,
+    /// Why the leader stopped leading, which is what the next election is due to. `None` if it led until
+    /// the end of the run, or has given no reason.
+    pub ended_by: Option<String>,
 }
 
 pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<Election> {
@@ -44,7 +47,17 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                     last: last.clone(),
                     learners: BTreeSet::new(),
                     commits: 0,
+                    ended_by: describe_outage(servers, event.server, until),
                 });
+            }
+            Event::RoleEnded { ref reason } => {
+                let ends = |election: &&mut Election| {
+                    (election.leader, election.process) == (event.server, event.process)
+                        && event.time <= election.until
+                };
+                if let Some(election) = found.iter_mut().rfind(ends) {
+                    election.ended_by = Some(reason.clone());
+                }
             }
             Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
                 // A server can lead the same epoch in two clusters, but not concurrently, so the
@@ -89,6 +102,17 @@ pub(crate) fn repeated_epochs(elections: &[Election]) -> BTreeSet<u32> {
         .map(|election| election.epoch)
         .filter(|epoch| !seen.insert(*epoch))
         .collect()
+}
+
+/// Says so if a server has gone down or halted at `at_ns`.
+fn describe_outage(servers: &[ServerLane], server: u16, at_ns: u64) -> Option<String> {
+    let lane = servers.iter().find(|lane| lane.id == server)?;
+    let mut begun = lane.spans.iter().filter(|span| span.from == at_ns);
+    begun.find_map(|span| match span.state {
+        State::Down => Some("the server went down".into()),
+        State::Halted => Some("the server halted".into()),
+        _ => None,
+    })
 }
 
 /// Returns the time at which a leader stopped leading. `event` is its `Established` event.

@@ -16,6 +16,7 @@ mod diagram;
 pub mod diff;
 pub mod elections;
 pub mod html;
+pub mod impact_spread;
 pub mod lanes;
 pub mod output;
 pub mod read;

@@ -169,6 +169,7 @@ impl Summary {
         if is_brief {
             line("faults", printable(&counts_in_rows(&outcome.faults, 2)));
             self.print_servers(&mut out, true);
+            self.print_workloads(&mut out);
             return out;
         }
         line("faults", printable(&counts(&outcome.faults)));
@@ -189,6 +190,7 @@ impl Summary {
             line("operations", outcome.ops.to_string());
         }
         self.print_servers(&mut out, false);
+        self.print_workloads(&mut out);
         if !self.elections.is_empty() {
             self.print_elections(&mut out);
         }
@@ -268,6 +270,24 @@ impl Summary {
         }
     }
 
+    fn print_workloads(&self, out: &mut String) {
+        let Some(clients) = &self.outcome.clients else {
+            return;
+        };
+        out.push_str("\nwrite gap  expired sessions  disconnections  after the warm-up, of\n");
+        for workload in &clients.workloads {
+            *out += &format!(
+                "{:>9} {:>17} {:>15}  {}\n",
+                workload
+                    .write_gap
+                    .map_or("-".into(), |gap| seconds(gap.ns())),
+                workload.expiries_ns.len(),
+                workload.disconnections,
+                printable(&workload.name())
+            );
+        }
+    }
+
     fn print_elections(&self, out: &mut String) {
         let noun = self.epoch_noun;
         let width = self.padded_label(1, 3).len() + " #1".len();
@@ -289,6 +309,9 @@ impl Summary {
                 printable(&election.last),
                 learners(election),
             );
+            if let Some(reason) = &election.ended_by {
+                *out += &format!("         ended: {}\n", printable(reason));
+            }
         }
         if !crate::elections::repeated_epochs(&self.elections).is_empty() {
             *out += &format!(
@@ -367,7 +390,8 @@ fn server_summary(lane: &ServerLane, end: u64) -> ServerSummary {
     }
 }
 
-/// Renders the states as one line. Each character is the dominant state in that part of the run.
+/// Renders the states as one line. Each character is the dominant state in that part of the run, except
+/// that the start of an outage always shows.
 pub fn strip(spans: &[Span], end: u64) -> String {
     let edge = |index: u64| {
         let at = u128::from(end) * u128::from(index) / u128::from(STRIP_CHARS);
@@ -377,6 +401,12 @@ pub fn strip(spans: &[Span], end: u64) -> String {
         .map(|index| {
             let from = edge(index);
             let until = edge(index + 1);
+            let goes_down = |span: &Span| {
+                span.state == State::Down && span.from > 0 && (from..until).contains(&span.from)
+            };
+            if spans.iter().any(goes_down) {
+                return letter(State::Down);
+            }
             let mut shares: BTreeMap<State, u64> = BTreeMap::new();
             for span in spans {
                 let share = span.until.min(until).saturating_sub(span.from.max(from));

@@ -4,6 +4,7 @@
 //! shards find it.
 
 use crate::checks::Checks;
+use crate::impact_spread::{ImpactSpread, SeedImpact};
 use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{
@@ -145,6 +146,9 @@ pub struct SweepSummary {
     /// For each scenario file that requires probes, how many of its runs reached them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub required_probes: BTreeMap<String, RequiredProbes>,
+    /// For each scenario file, what the clients have observed in its runs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub clients: BTreeMap<String, ImpactSpread>,
     /// The triggers of scenario files that have fired in no run, each with its file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_triggers: Vec<String>,
@@ -283,6 +287,8 @@ pub struct Tally {
     excused: BTreeMap<String, Excused>,
     /// Whether each trigger of a scenario file has fired in some run.
     file_triggers: BTreeMap<String, bool>,
+    /// By scenario file.
+    impacts: BTreeMap<String, Vec<SeedImpact>>,
 }
 
 impl Tally {
@@ -417,6 +423,13 @@ impl Tally {
             let file = run.scenario.clone().unwrap_or_default();
             s.required_probes.entry(file).or_default().add(outcome);
         }
+        if let (Some(file), Some(clients)) = (&run.scenario, &outcome.clients) {
+            let impacts = self.impacts.entry(file.clone()).or_default();
+            impacts.push(SeedImpact {
+                seed: outcome.seed,
+                totals: clients.totals,
+            });
+        }
         for (trigger, has_fired) in &run.file_triggers {
             let file = run.scenario.as_deref().unwrap_or_default();
             let name = format!("{file}: {trigger}");
@@ -470,6 +483,11 @@ impl Tally {
             .collect();
         s.faults_s_median = median(&mut self.faults_ns) / 1_000_000_000;
         s.commits_median = median(&mut self.commits);
+        s.clients = self
+            .impacts
+            .into_iter()
+            .map(|(file, runs)| (file, ImpactSpread::of(&runs)))
+            .collect();
         let missing = |goals: fn(&Sweep) -> &[String], reached: &BTreeMap<String, u64>| {
             let missing = self
                 .parts
@@ -856,6 +874,14 @@ impl fmt::Display for SweepSummary {
         }
         for (file, probes) in listed {
             writeln!(f, "scenario   {file}: {probes}")?;
+        }
+        if self.clients.len() <= SCENARIOS_LISTED {
+            for (file, spread) in &self.clients {
+                writeln!(f, "clients    of {file}")?;
+                for line in spread.lines() {
+                    writeln!(f, "           {line}")?;
+                }
+            }
         }
         for trigger in &self.idle_triggers {
             writeln!(f, "trigger    {trigger} fired in no run")?;

@@ -673,6 +673,9 @@ fn of_server(event: &ServerEvent, epoch_noun: &str) -> Option<TimelineEntry> {
         Event::Halted { reason } => {
             Statement::new(Rare, format!("halted: {reason}")).about(Topic::Problem)
         }
+        Event::RoleEnded { reason } => {
+            Statement::new(Repetition, format!("gives up its role: {reason}"))
+        }
         Event::Note(statement) => statement.clone(),
         Event::Other => return None,
     };

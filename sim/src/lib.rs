@@ -14,6 +14,7 @@
 //! | `checks` | the invariants, which read the observations and the model |
 //! | `run` | the servers, clients, operator and conductor, which emit the observations |
 
+mod caveats;
 mod checks;
 mod coverage_goals;
 mod interpreter;

@@ -2,11 +2,18 @@
 
 use crate::checks::invariant::Invariant;
 use gamekeeper_checker::Property;
+use gamekeeper_reports::rundir::EXPECTATION;
 use gamekeeper_reports::system::Meaning;
 
 /// Returns what the property requires and, if known, the usual cause of a violation. Returns `None`
 /// for an unknown name, such as one from another version.
 pub fn meaning(property: &str) -> Option<Meaning> {
+    if property == EXPECTATION {
+        return Some(Meaning {
+            requires: "the figures of the run stay within the table `[expect]` of its scenario file",
+            usual_cause: None,
+        });
+    }
     let code = property.split(' ').next();
     let known = Property::ALL
         .iter()

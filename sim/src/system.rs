@@ -1,11 +1,12 @@
 //! Gamekeeper as a system under test for the runner.
 
+use crate::caveats::{describe_generated, describe_waived};
 use crate::checks::check::Registration;
 use crate::checks::topic::Topic;
 use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
-use crate::scenario::{self, EventKind, Kind, Scenario, Settings, episode};
+use crate::scenario::{self, EventKind, Expect, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
 use anyhow::bail;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
@@ -200,6 +201,27 @@ impl System for Gamekeeper {
 
     fn adjust(&self, scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
         scenario::complete(scenario, file, problems);
+        // A file with `applied` was written by the simulator, whose plans may skip an action.
+        if file.has_key("operator.plan") && !file.has_key("applied") {
+            scenario::check_spares(scenario, problems);
+        }
+    }
+
+    fn describe_hidden(
+        &self,
+        scenario: &Scenario,
+        file: &ScenarioFile,
+        outcome: &Outcome,
+    ) -> Vec<(&'static str, String)> {
+        let generated = describe_generated(scenario, file).map(|text| ("seed adds", text));
+        let waived = describe_waived(scenario, outcome).map(|text| ("waived", text));
+        let are_met = self.has_expectations(scenario) && outcome.verdict == Verdict::Valid;
+        let met = are_met.then(|| ("expect", "every limit of the file holds".into()));
+        [generated, waived, met].into_iter().flatten().collect()
+    }
+
+    fn has_expectations(&self, scenario: &Scenario) -> bool {
+        scenario.settings.expect != Expect::default()
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {

@@ -839,6 +839,8 @@ fn generated_scenario_has_servers_without_roles_and_round_trips() {
         "cluster.servers = 2",
         "cluster.voters = 3",
         "phases.bare_quorum = true",
+        "expect.elections_max = 1",
+        "[expect]",
     ] {
         let file = ScenarioFile::parse(text).unwrap();
         assert!(file.resolve(&system, None, None).is_err(), "{text}");

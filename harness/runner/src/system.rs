@@ -189,6 +189,22 @@ pub trait System: Sync + Sized {
         CoverageGoals::default()
     }
 
+    /// Lines about a run of `file` that say what has decided its result without being in the file, each
+    /// with its label.
+    fn describe_hidden(
+        &self,
+        _scenario: &Scenario<Self::Settings>,
+        _file: &ScenarioFile,
+        _outcome: &Outcome,
+    ) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// True if a run of the scenario can end in a [missed expectation](Verdict::is_missed_expectation).
+    fn has_expectations(&self, _scenario: &Scenario<Self::Settings>) -> bool {
+        false
+    }
+
     /// Generates the faults of a scenario whose other parts are complete.
     fn plan(&self, scenario: &Scenario<Self::Settings>) -> Vec<PlannedFault> {
         generate::generate(scenario, &self.params(scenario))
@@ -201,6 +217,7 @@ pub trait System: Sync + Sized {
         let no_file = ScenarioFile::default();
         self.adjust(&mut scenario, &no_file, &mut Problems::default());
         scenario.plan = self.plan(&scenario);
+        scenario.clear_ignored_durations();
         scenario
     }
 }

@@ -6,6 +6,7 @@ mod violation;
 use crate::lanes::{Lanes, State};
 use crate::read::Run;
 use crate::rundir::Topic;
+use crate::rundir::{ClientImpact, seconds};
 use crate::timeline::{Actor, EntryKind, TimelineEntry, us};
 use gamekeeper_io::time::NS_PER_MS;
 use rows::Rows;
@@ -19,6 +20,9 @@ const TEXT_CHARS_MAX: usize = 240;
 pub struct Diagram {
     end: f64,
     faults: Vec<Fault>,
+    /// The longest write gap, if there is one.
+    gaps: Vec<Interval>,
+    expiries: Vec<Interval>,
     lanes: Rows,
     entries: Vec<Entry>,
     /// The indices in `entries` of the events that explain the violation.
@@ -70,7 +74,27 @@ impl Diagram {
             .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
             .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, run)?)))
             .unzip();
+        let clients = run.outcome.clients.as_ref();
+        let gap = clients
+            .and_then(ClientImpact::longest_gap)
+            .map(|(workload, gap)| {
+                let text = format!(
+                    "{} has a write gap of {}",
+                    workload.name(),
+                    seconds(gap.ns())
+                );
+                Interval::new(gap.from_ns, gap.until_ns, text)
+            });
+        let mut expiries = Vec::new();
+        for workload in clients.iter().flat_map(|clients| &clients.workloads) {
+            for &at_ns in &workload.expiries_ns {
+                let text = format!("a session of {} expires", workload.name());
+                expiries.push(Interval::new(at_ns, at_ns, text));
+            }
+        }
         Diagram {
+            gaps: gap.into_iter().collect(),
+            expiries,
             end: us(lanes.end),
             faults: collect_faults(run, lanes, &rows),
             violation: Violation::of(run, lanes, &rows),

@@ -33,6 +33,10 @@ pub enum Event {
     Halted {
         reason: String,
     },
+    /// The server has stopped leading or following.
+    RoleEnded {
+        reason: String,
+    },
     /// A message from another server, sent at `sent` nanoseconds.
     Received {
         from: u16,

@@ -24,6 +24,7 @@ mod assertion;
 mod event;
 mod evidence;
 mod identity;
+mod impact;
 mod names;
 mod outcome;
 mod scenario;
@@ -35,6 +36,7 @@ pub use assertion::{AssertionCounts, AssertionKind};
 pub use event::{EntryKind, Event, Role, ServerEvent, Statement, Topic};
 pub use evidence::{Citation, Evidence, Source};
 pub use identity::{Check, Identity, Symptom, Wording, normalize};
+pub use impact::{ClientImpact, EXPECTATION, ImpactTotals, WorkloadImpact, WriteGap};
 pub use names::MachineNames;
 pub use outcome::{
     Evaluations, ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, counts_in_rows,

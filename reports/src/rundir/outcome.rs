@@ -2,7 +2,10 @@
 //!
 //! Every field except the CPU times is a function of the scenario.
 
-use super::{AssertionCounts, EventCounts, PlanWaits, TriggerOutcome, describe_triggers};
+use super::{
+    AssertionCounts, ClientImpact, EXPECTATION, EventCounts, PlanWaits, TriggerOutcome,
+    describe_triggers,
+};
 use super::{Check, Citation, Evidence, Identity, MachineNames, Source, Symptom, normalize};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -54,6 +57,11 @@ impl Verdict {
             Verdict::Unknown { .. } => "unknown",
             Verdict::Vacuous { .. } => "vacuous",
         }
+    }
+
+    /// True if the run has violated nothing but an expectation of its scenario file.
+    pub fn is_missed_expectation(&self) -> bool {
+        matches!(self, Verdict::Invalid { property, .. } if property == EXPECTATION)
     }
 
     pub fn exit_code(&self) -> u8 {
@@ -258,6 +266,9 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exemptions: Vec<String>,
     pub ops: Ops,
+    /// What the clients have observed after the warm-up, if the simulator measures that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clients: Option<ClientImpact>,
     /// Rare code paths that were executed, by name.
     pub probes: BTreeMap<String, u64>,
     /// The probes that the scenario requires. Missing one does not change the verdict.
@@ -458,6 +469,7 @@ impl Outcome {
         }
         if let Verdict::Invalid { symptom, .. } = &self.verdict {
             line("symptom", &symptom.to_string());
+            line("", "A sweep groups its failures by their symptom.");
         }
         if let Some(name) = &self.known {
             line("known", name);
@@ -473,6 +485,9 @@ impl Outcome {
         }
         if let Some(system) = &self.system {
             line("system", &system.to_string());
+        }
+        if let Some(clients) = &self.clients {
+            line("clients", &clients.totals.to_string());
         }
         line("totals", &self.totals());
         let list = |of, rows| match self.verdict {

@@ -18,6 +18,10 @@ pub enum Event {
         condition: DiskCondition,
     },
     Role(Role),
+    /// The server has stopped leading or following.
+    RoleEnded {
+        reason: String,
+    },
     /// The accepted epoch is durable.
     EpochAccepted {
         epoch: u32,
@@ -154,6 +158,7 @@ impl Event {
                 to,
                 message: message.statement(),
             },
+            Event::RoleEnded { reason } => rundir::Event::RoleEnded { reason },
             Event::Other => rundir::Event::Other,
             Event::Recovered {
                 snapshot,

@@ -274,6 +274,9 @@ fn recorded(event: &Event) -> Option<stored::Event> {
         Event::Notice(Notice::DigestMismatch(mismatch)) => stored::Event::Problem {
             problem: mismatch.to_string(),
         },
+        Event::Notice(Notice::RoleEnded(reason)) => stored::Event::RoleEnded {
+            reason: reason.to_string(),
+        },
         Event::Notice(_) | Event::RewriteFile { .. } => return None,
         Event::Recovered {
             snapshot,

@@ -5,5 +5,6 @@ pub mod client_records;
 pub mod cluster_state;
 pub mod event;
 pub mod event_log;
+pub mod impact;
 pub mod message_counts;
 pub mod tally;

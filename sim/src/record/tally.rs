@@ -6,12 +6,20 @@ use crate::model::observation::{Fact, Observation};
 use gamekeeper_core::base::Event;
 use gamekeeper_core::base::event::HaltKind;
 use gamekeeper_core::server::Output;
-use gamekeeper_reports::rundir::Outcome;
+use gamekeeper_io::time::NS_PER_MS;
+use gamekeeper_reports::rundir::{Evidence, Outcome};
+use gamekeeper_workload::LostConnection;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Tally {
     pub messages: MessageCounts,
+    /// Every connection that a recorded client has lost.
+    pub lost: Vec<LostConnection>,
+    /// The leaders that the clients' ensemble has established between the warm-up and the end of the
+    /// history.
+    pub elections: Vec<Evidence>,
+    is_history_closed: bool,
     steps: u64,
     recoveries: u64,
     /// How often a server has halted because its data is of a later release.
@@ -54,7 +62,17 @@ impl Tally {
                 let name = format!("operator {kind} ({reason})");
                 *self.skipped_actions.entry(name).or_default() += 1;
             }
-            Fact::Tick(_) => {
+            Fact::Event(Event::Established { epoch, .. })
+                if seen.at_ns >= model.scenario().phases.warmup_ms * NS_PER_MS
+                    && !self.is_history_closed
+                    && !model.is_in_other_ensemble(seen.server()) =>
+            {
+                self.elections
+                    .push(seen.cite(format!("established epoch {epoch}")));
+            }
+            Fact::HistoryClosed => self.is_history_closed = true,
+            Fact::Tick(tick) => {
+                self.lost.extend(&tick.lost);
                 for promise in self.armed.drain(..) {
                     *self.armed_ns.entry(promise).or_default() += seen.at_ns - self.tick_ns;
                 }

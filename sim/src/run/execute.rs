@@ -2,13 +2,15 @@
 
 use super::conductor::Conductor;
 use super::evaluate::{add_evaluations, find_idle_client, verdict_of};
+use super::expectations::{Figures, judge};
 use super::hosts::{ClientMain, WorldBuilder};
 use crate::checks::check::Registration;
 use crate::checks::invariant::Invariant;
+use crate::record::impact::{Observed, summarise};
 use crate::scenario::Scenario;
 use crate::setup::config;
 use gamekeeper_checker::history::{Body, ErrorCode, History, Reply, write};
-use gamekeeper_reports::rundir::{Evidence, Ops, Verdict};
+use gamekeeper_reports::rundir::{Evidence, Ops, Outcome, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
 use gamekeeper_world::steps::{ENDLESS_STEP, ENDLESS_TASK, unwatched};
@@ -155,8 +157,37 @@ fn finished_run(builder: &WorldBuilder, conductor: &Conductor) -> Run {
         let why = format!("the client on host c{number} made no request");
         outcome.verdict = Verdict::Vacuous { why };
     }
+    add_impact(builder, &history, outcome);
     outcome.checker_ns = cpu_ns_in_runtime().saturating_sub(before_ns);
     run
+}
+
+/// Stores what the clients have observed, and judges it if the run has violated nothing else.
+fn add_impact(builder: &WorldBuilder, history: &History, outcome: &mut Outcome) {
+    let settings = &builder.scenario.settings;
+    let connection_waits = builder.recorder.connection_waits();
+    let finished_ns = builder.recorder.finished_ns();
+    builder.stream.feed(|pipeline, end_ns| {
+        let observed = Observed {
+            scenario: &builder.scenario,
+            history,
+            connection_waits: &connection_waits,
+            finished_ns: &finished_ns,
+            lost: &pipeline.tally().lost,
+            expired: &pipeline.model().sessions().expired,
+            end_ns,
+        };
+        let events = observed.events();
+        outcome.clients = summarise(&events, &settings.workloads);
+        if outcome.verdict == Verdict::Valid {
+            let figures = Figures {
+                impact: outcome.clients.as_ref(),
+                events: &events,
+                elections: &pipeline.tally().elections,
+            };
+            outcome.verdict = judge(settings, &figures);
+        }
+    });
 }
 
 /// Counts rejected requests by type and error, such as `delete: NotEmpty`.

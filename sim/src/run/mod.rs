@@ -20,6 +20,7 @@ mod crash_points;
 mod divergence;
 mod evaluate;
 mod execute;
+mod expectations;
 mod file_faults;
 mod hosts;
 mod idle;

@@ -6,6 +6,7 @@
 
 use super::constraints::{adjust, check_constraints};
 use super::episode;
+use super::expect::{use_one_session_timeout, use_real_defaults};
 use super::feature::Feature;
 use super::limits::is_in_range;
 use super::operator_plan;
@@ -29,8 +30,19 @@ enum Features<'a> {
 /// Generates everything except the fault plan. `scenario` has the file's values over sampled ones.
 /// Reports the keys that contradict the file's `profile`.
 pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
-    if file.has_key("plan") && !file.has_key("phases.bare_quorum") {
-        // A bare quorum kills servers that the plan does not mention.
+    if file.has_key("expect") && problems.is_empty() {
+        use_real_defaults(scenario, file);
+        fill_in(scenario, file, problems);
+        use_one_session_timeout(scenario, file);
+    } else {
+        fill_in(scenario, file, problems);
+    }
+}
+
+fn fill_in(scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
+    let is_exact = file.has_key("plan") || file.has_key("expect");
+    if is_exact && !file.has_key("phases.bare_quorum") {
+        // A bare quorum kills servers that the file does not mention.
         scenario.phases.bare_quorum = Some(false);
     }
     // Epoch 0 has no transactions.
@@ -57,7 +69,7 @@ pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &
     }
 
     let plain = generate(scenario, file, Features::Named(&[]), scenario.seed);
-    let features = if !file.has_key("profile") {
+    let features = if !file.has_key("profile") && !file.has_key("expect") {
         Features::Generated
     } else if named.is_empty() {
         *scenario = plain;

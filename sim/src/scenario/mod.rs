@@ -6,6 +6,7 @@ mod conditions;
 mod constraints;
 pub(crate) mod episode;
 mod event_kind;
+mod expect;
 mod feature;
 mod io_errors;
 mod limits;
@@ -33,13 +34,14 @@ pub use feature::Feature;
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use limits::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
 pub use operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
-pub use types::{Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
+pub use types::{Expect, Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
 
 pub(crate) use complete::complete;
 #[cfg(test)]
 pub(crate) use complete::generate_settings;
 pub(crate) use constraints::check_constraints;
-pub(crate) use limits::check;
+pub(crate) use limits::{EPOCH_TXNS_MAX, check};
+pub(crate) use operator_plan::check_spares;
 pub(crate) use sample::{VOTERS_MIN, params, sample};
 pub(crate) use shrink::shrink_settings;
 pub(crate) use targets::{CRASH_POINTS, LOG_PREFIX, SNAPSHOT_PREFIX, UNFINISHED_SUFFIX};

@@ -5,7 +5,7 @@ use super::operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
 use super::types::Scenario;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
-use gamekeeper_runner::scenario::{MS_MAX, ScenarioFile};
+use gamekeeper_runner::scenario::{MS_MAX, Problems, ScenarioFile};
 use gamekeeper_world::random::{RandomStream, fork};
 
 /// Share of the seeds that have an operator plan, unless their profile is calm.
@@ -54,6 +54,7 @@ pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Fe
     // The operator could remove a server on which the file relies.
     let names_servers = names_servers(scenario, file);
     let is_generated = !names_servers
+        && !file.has_key("expect")
         && !scenario.settings.has(Feature::Calm)
         && scenario.intensity_permille > 0
         && fork(scenario.seed, "operated").chance(OPERATED_PERMILLE);
@@ -62,6 +63,25 @@ pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Fe
         let is_set = |key: &str| file.has_key(key) || key == "cluster.voters" && keeps_voters;
         generate_plan(scenario, &is_set);
         add_rollout(scenario);
+    }
+}
+
+/// Reports an `add` in the file's plan for which there can be too few machines.
+pub(crate) fn check_spares(scenario: &Scenario, problems: &mut Problems) {
+    let spares = u64::from(scenario.cluster.spares);
+    // Removed servers can be added again.
+    let mut available = spares;
+    for (index, planned) in scenario.settings.operator.plan.iter().enumerate() {
+        match planned.action {
+            Action::Remove { count, .. } => available += u64::from(count),
+            Action::Add { count, .. } if u64::from(count) > available => {
+                let needed = spares + u64::from(count) - available;
+                let what = format!("`add` has too few servers; set `cluster.spares` to {needed}");
+                return problems.add(format!("operator.plan[{index}].action"), what);
+            }
+            Action::Add { count, .. } => available -= u64::from(count),
+            _ => {}
+        }
     }
 }
 

@@ -61,6 +61,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         workloads: workloads(seed),
         operator: operator_plan::generate_files(seed),
         probes: Vec::new(),
+        expect: Default::default(),
     };
     let mut scenario = Scenario::sample(seed, cluster, settings);
     // The server and the client must detect a dead connection by their own timeouts. Resets are

@@ -28,6 +28,7 @@ pub struct Settings {
     /// Whether the plans of the nemesis and the operator wait while a healthy quorum or learner makes no
     /// progress.
     pub faults_wait: bool,
+    pub expect: Expect,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
     /// The probes that a run must reach in order to have tested what the scenario is about.
@@ -104,6 +105,21 @@ impl Settings {
     }
 }
 
+/// Limits on the figures of a run. They are no guarantees of the server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Expect {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_gap_ms_max: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_sessions_max: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disconnections_max: Option<u64>,
+    /// The leaders that are established after the warm-up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub elections_max: Option<u64>,
+}
+
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let t = &self.timing;
@@ -125,7 +141,7 @@ impl fmt::Display for Settings {
         }
         writeln!(
             f,
-            "sizes      segment {} B, batch {} B, snapshot every {} txns, chunk {} B, window {} txns, drain {}; outstanding {} proposals, {} requests per client",
+            "sizes      segment {} B, batch {} B, snapshot every {} txns, chunk {} B, history_entries_max {}, drain_limit {}; outstanding {} proposals, {} requests per client",
             s.segment_bytes,
             s.batch_bytes_max,
             s.snapshot_every_txns,

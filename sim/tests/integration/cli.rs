@@ -223,7 +223,9 @@ fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
         let whole = fs::read(&path).expect("the path was written");
         fs::remove_file(&path).expect("the path was written");
         fails_with(&["replay", dir_text], name);
-        let half = &whole[..whole.len() / 2];
+        // A cut between two lines would leave a valid file.
+        let half = whole[..whole.len() / 2].trim_ascii_end();
+        let half = half.strip_suffix(b"}").unwrap_or(half);
         for broken in [&b""[..], half, b"\xff\xfe\x00\x01", b"{\"seed\":", b"[x"] {
             // Skip the cases that are still valid: an empty history, event file or trace, and a
             // `version` file that is truncated to half its length.
@@ -443,9 +445,9 @@ fn valid_results_fit_a_terminal() {
         ("--seed 1 --scenario short.toml --out run", 20),
         ("replay run", 20),
         ("report run", 20),
-        ("sweep --seeds 1..2 --scenario short.toml", 12),
-        ("merge runs", 12),
-        ("diff runs runs", 16),
+        ("sweep --seeds 1..2 --scenario short.toml", 16),
+        ("merge runs", 16),
+        ("diff runs runs", 20),
     ] {
         let output = sim_in(dir.path(), &Vec::from_iter(command.split(' ')));
         assert_eq!(output.status.code(), Some(0), "{command}: {output:?}");

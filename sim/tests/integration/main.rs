@@ -5,6 +5,7 @@
 
 mod cli;
 mod determinism;
+mod expectations;
 mod forbidden_words;
 mod killed_workers;
 mod layers;
@@ -13,6 +14,7 @@ mod own_clients;
 mod profiles;
 mod rare_situations;
 mod readme;
+mod reference;
 mod regressions;
 mod scenarios;
 mod sim_ci;

@@ -40,7 +40,8 @@ pub use kinds::logins::SASL_USERS;
 pub use kinds::members::{SUPER_CREDENTIALS, super_identity};
 pub use kinds::mix::TTL_MS_MAX;
 pub use recorder::{
-    LostConnection, Outstanding, PingingSession, ProtocolError, Recorder, SessionRecorder,
+    ConnectionWait, LostConnection, Outstanding, PingingSession, ProtocolError, Recorder,
+    SessionRecorder,
 };
 pub use run::{ClientTask, client_stream, run, run_below, run_client};
 pub use spec::{WorkloadKind, WorkloadSpec};

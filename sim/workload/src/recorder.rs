@@ -50,6 +50,8 @@ struct Recording {
     processes: u32,
     protocol_error: Option<ProtocolError>,
     lost_connections: Vec<LostConnection>,
+    connection_waits: Vec<ConnectionWait>,
+    finished_ns: BTreeMap<IpAddr, u64>,
     pinging: BTreeMap<SessionId, PingingSession>,
     /// The oldest pending request of each process.
     outstanding: BTreeMap<u32, Outstanding>,
@@ -96,6 +98,18 @@ impl fmt::Display for Outstanding {
             self.server
         )
     }
+}
+
+/// A time in which a client had no connection and wanted one. The history lacks it, because no server
+/// has seen a failed dial.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ConnectionWait {
+    /// The address from which the client connects.
+    pub address: IpAddr,
+    /// In ns.
+    pub since: u64,
+    /// `None` while the client still waits.
+    pub until: Option<u64>,
 }
 
 /// A connection that the server closed, or that the client closed after a timeout.
@@ -147,6 +161,8 @@ impl Recorder {
                 processes: NO_PROCESS,
                 protocol_error: None,
                 lost_connections: Vec::new(),
+                connection_waits: Vec::new(),
+                finished_ns: BTreeMap::new(),
                 pinging: BTreeMap::new(),
                 outstanding: BTreeMap::new(),
                 checks_timeouts: false,
@@ -193,6 +209,24 @@ impl Recorder {
         self.step_work.swap(0, Ordering::Relaxed)
     }
 
+    /// The waits of the clients whose address is known.
+    pub fn connection_waits(&self) -> Vec<ConnectionWait> {
+        self.lock().connection_waits.clone()
+    }
+
+    /// When the client at each address finished its work. It has thereby given up any session, although
+    /// the history may end without saying so.
+    pub fn finished_ns(&self) -> BTreeMap<IpAddr, u64> {
+        self.lock().finished_ns.clone()
+    }
+
+    pub(crate) fn finish(&self) {
+        if let Some(address) = self.address {
+            let now_ns = (self.clock)();
+            self.lock().finished_ns.insert(address, now_ns);
+        }
+    }
+
     /// A recorder for a new client object, which is a new process in the history. `servers` are the
     /// server ids, in the order in which the client tries them.
     pub fn session_recorder(&self, servers: Vec<u32>) -> SessionRecorder {
@@ -209,6 +243,7 @@ impl Recorder {
             pings: VecDeque::new(),
             pending_identities: VecDeque::new(),
             pending_requests: VecDeque::new(),
+            connection_wait: None,
             connected: 0,
             last_received: 0,
             connects: 0,
@@ -355,6 +390,8 @@ pub struct SessionRecorder {
     pending_identities: VecDeque<usize>,
     /// Requests that were sent and have neither completed nor been reported as lost.
     pending_requests: VecDeque<(Xid, OpCode)>,
+    /// The index of the client's current [`ConnectionWait`].
+    connection_wait: Option<usize>,
     /// When the client began to connect.
     connected: u64,
     /// When the server last sent something, or the client began to connect.
@@ -547,7 +584,32 @@ impl SessionRecorder {
         }
     }
 
+    fn begin_connection_wait(&mut self) {
+        if let (None, Some(address)) = (self.connection_wait, self.recorder.address) {
+            let since = (self.recorder.clock)();
+            let waits = &mut self.recorder.lock().connection_waits;
+            self.connection_wait = Some(waits.len());
+            waits.push(ConnectionWait {
+                address,
+                since,
+                until: None,
+            });
+        }
+    }
+
+    fn end_connection_wait(&mut self) {
+        if let Some(index) = self.connection_wait.take() {
+            let until = (self.recorder.clock)();
+            self.recorder.lock().connection_waits[index].until = Some(until);
+        }
+    }
+
     fn state(&mut self, state: State) {
+        if matches!(state, State::Connecting | State::Disconnected) {
+            self.begin_connection_wait();
+        } else {
+            self.end_connection_wait();
+        }
         let event = match state {
             State::Connecting | State::Disconnected => return,
             State::Connected {
@@ -625,6 +687,7 @@ impl Tap for SessionRecorder {
                     self.recorder
                         .report_protocol_error_of(Some(self.process), error);
                 }
+                self.begin_connection_wait();
                 self.server = *server;
                 self.connected = self.last_received;
                 self.handshake_sent = false;

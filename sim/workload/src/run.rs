@@ -53,7 +53,10 @@ impl<R: Runtime> ClientTask<R> {
 /// its session. The simulator calls this for each client, to run it on a host of its own; use
 /// [`run`] otherwise.
 pub async fn run_client<R: Runtime>(task: ClientTask<R>) -> Stats {
-    run_actor(Actor::new(task)).await
+    let recorder = task.recorder.clone();
+    let stats = run_actor(Actor::new(task)).await;
+    recorder.finish();
+    stats
 }
 
 async fn run_actor<R: Runtime>(mut actor: Actor<R>) -> Stats {

@@ -5,7 +5,17 @@ use strum::IntoStaticStr;
 
 /// What the clients of a workload do; `kinds` has a file for each.
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, IntoStaticStr,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Debug,
+    Serialize,
+    Deserialize,
+    IntoStaticStr,
+    strum::VariantArray,
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
@@ -68,6 +78,19 @@ impl WorkloadKind {
         WorkloadKind::Multi,
         WorkloadKind::Acls,
     ];
+
+    /// True if the history has the requests and sessions of these clients. Most of the others
+    /// misbehave on purpose.
+    pub fn is_recorded(self) -> bool {
+        use WorkloadKind::*;
+        !matches!(self, ReadOnly | Logins | Hostile | Costly | Slow)
+    }
+
+    /// True if these clients keep writing after they have set up their znodes.
+    pub fn writes(self) -> bool {
+        use WorkloadKind::*;
+        !matches!(self, Reader | SyncReader | ReadOnly | Members)
+    }
 
     /// The name in scenario files.
     pub fn name(self) -> &'static str {

@@ -6,6 +6,7 @@ use super::{IDLE, run, system};
 const CONNECTION: &str = "stops_after = ['connection-failure']";
 const ANYTHING: &str = "stops_after = ['anything']";
 const CRASHED: &str = "invalid: server crashed";
+const WRITE_ERROR: &str = "{ at_ms = 0, fault = { kind = 'write-error', target = 'server 1' } }";
 
 fn fault(kind: &str, server: u16) -> String {
     format!(
@@ -34,7 +35,7 @@ fn expect(name: &str, key: &str, plan: &str, script: &str, expected: &str) {
 fn exit_needs_a_recent_fault_of_an_accepted_kind() {
     const REFUSED: &str = "bash -c ': </dev/tcp/10.0.0.2/1'";
     let raise = |error| format!("echo '{}'; exit 1", traceback("<module>", error));
-    let plan = fault("write-error", 1);
+    let plan = WRITE_ERROR;
     for (key, before, stop, expected) in [
         ("", ":", "exit 0", r#"stops_after = ["anything"]"#),
         (ANYTHING, ":", "exit 1", "as `stops_after` allows"),
@@ -80,7 +81,7 @@ fn exit_needs_a_recent_fault_of_an_accepted_kind() {
         expect(
             "exit-causes",
             key,
-            &plan,
+            plan,
             &format!("{before}; {stop}"),
             expected,
         );
@@ -128,7 +129,7 @@ fn downtime_of_a_peer_counts_before_the_start_of_the_server() {
 #[test]
 fn disk_error_does_not_age_during_a_pause() {
     let pause = "{ at_ms = 1500, for_ms = 12000, fault = { kind = 'pause', target = 'server 1' } }";
-    let plan = format!("{}, {pause}", fault("write-error", 1));
+    let plan = format!("{WRITE_ERROR}, {pause}");
     expect(
         "exit-paused",
         "",

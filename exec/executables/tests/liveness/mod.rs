@@ -33,7 +33,7 @@ pub(super) fn traceback(function: &str, error: &str) -> String {
 
 #[test]
 fn termination_excuses_an_exception_but_no_assertion() {
-    let plan = "{ at_ms = 0, for_ms = 1000, fault = { kind = 'terminate', target = 'server 1' } }";
+    let plan = "{ at_ms = 0, fault = { kind = 'terminate', target = 'server 1' } }";
     for (error, expected) in [
         ("Shutdown", "after SIGTERM"),
         ("AssertionError", "[invalid: server crashed"),

@@ -104,7 +104,7 @@ fn reports_and_flags_use_names() {
             1,
             "s check: the command",
         ),
-        ("report run --out page", 0, "10.0.0.3"),
+        ("report run --out page --verbose", 0, "10.0.0.3"),
         (
             "report run",
             0,

@@ -134,7 +134,10 @@ impl<T: Clone + PartialEq + Serialize> Candidate<T> {
 
     /// Returns the scenario file, with one line for each fault.
     pub fn text(&self) -> String {
-        let mut table = self.unrolled().to_table();
+        let mut unrolled = self.unrolled();
+        unrolled.clear_ignored_durations();
+        let mut table = unrolled.to_table();
+        table.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
         table.retain(|group, value| {
             if let Value::Table(inner) = value {
                 inner.retain(|name, _| self.pinned.contains(&Key::nested(group, name)));

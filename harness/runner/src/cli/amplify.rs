@@ -38,6 +38,7 @@ impl AmplifyArgs {
     /// Searches, writes the scenario, and returns the exit code.
     pub fn amplify(&self, system: &impl System) -> anyhow::Result<u8> {
         let input = self.failure.load(system)?;
+        input.check_changeable(system)?;
         let name = input.name.trim_start_matches("shrunk-");
         let default = Path::new(RUNS).join(format!("amplified-{name}.toml"));
         let out = self.out.as_ref().unwrap_or(&default);
@@ -75,7 +76,6 @@ impl AmplifyArgs {
             let commit = build_info::commit();
             let header = format!("{HEADING} {origin}.\nSimulator at commit {commit}.\n{summary}");
             let comment = String::from_iter(header.lines().map(|line| format!("# {line}\n")));
-            outln!("{text}");
             written =
                 fs::write(out, comment + text).inspect(|()| outln!("written to {}", out.display()));
         }

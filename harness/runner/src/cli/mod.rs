@@ -567,11 +567,23 @@ fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<Str
 impl ScenarioArgs {
     /// Builds the scenario. Fails if there is neither a seed nor a file.
     fn load<S: System>(&self, system: &S) -> anyhow::Result<Scenario<S::Settings>> {
-        let file = match &self.scenario {
-            Some(path) => read_scenario(system, path)?,
-            None if self.seed.is_some() => ScenarioFile::default(),
+        self.resolve(system, &self.read(system)?)
+    }
+
+    /// Reads the scenario file, which is empty if there is only a seed.
+    fn read(&self, system: &impl System) -> anyhow::Result<ScenarioFile> {
+        match &self.scenario {
+            Some(path) => read_scenario(system, path),
+            None if self.seed.is_some() => Ok(ScenarioFile::default()),
             None => bail!("specify a run directory DIR or --seed N (see --help)"),
-        };
+        }
+    }
+
+    fn resolve<S: System>(
+        &self,
+        system: &S,
+        file: &ScenarioFile,
+    ) -> anyhow::Result<Scenario<S::Settings>> {
         let prefix = self.file_name().map_or(String::new(), |name| name + ": ");
         let scenario = file.resolve(system, self.seed, self.intensity);
         scenario.map_err(|error| anyhow!("{prefix}{error}"))
@@ -587,7 +599,8 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> any
     if is_inspected && args.json {
         bail!("--json prints only one object, and no log; remove one of the options");
     }
-    let scenario = args.source.load(system)?;
+    let content = args.source.read(system)?;
+    let scenario = args.source.resolve(system, &content)?;
     let file = args.source.file_name();
     if let Some(dir) = &args.out {
         rundir::check_writable(dir)?;
@@ -629,6 +642,11 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> any
         }
     } else {
         let replay = replay_line(system, &scenario, file.as_deref());
+        if file.is_some() {
+            for (label, text) in system.describe_hidden(&scenario, &content, &run.outcome) {
+                outln!("{label:<10} {text}");
+            }
+        }
         out!("{}", run.outcome.print(&replay, build_info::commit()));
         if code == 0
             && let Some(text) = file.and_then(|path| fs::read_to_string(path).ok())
@@ -700,6 +718,7 @@ fn print_failure(system: &impl System, dir: &Path, amplify_command: &str) -> any
     let outcome = rundir::read(system, dir)?.outcome;
     outln!("run dir    {}", dir.display());
     if matches!(&outcome.verdict, Verdict::Invalid { property, .. } if property != sweep::DETERMINISM)
+        && !outcome.verdict.is_missed_expectation()
     {
         outln!("next       {amplify_command}   # makes a regression test");
     }
@@ -724,6 +743,10 @@ pub fn timeline_of(system: &impl System, dir: &Path) -> anyhow::Result<String> {
     // The events of one run do not explain why another run differed.
     if matches!(&run.outcome.verdict, Verdict::Invalid { property, .. } if property == sweep::DETERMINISM)
     {
+        return Ok(String::new());
+    }
+    // No single moment has missed an expectation, and the verdict lists the events behind it.
+    if run.outcome.verdict.is_missed_expectation() {
         return Ok(String::new());
     }
     Ok(Summary::of(&run, &Lanes::of(&run)).timeline_text())
@@ -884,6 +907,10 @@ pub fn report_batch(
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> anyhow::Result<()> {
     let input = FailingRun::read(system, dir)?;
+    if let Err(refusal) = input.check_changeable(system) {
+        outln!("not shrunk {refusal}");
+        return print_failure(system, dir, &input.amplify_command);
+    }
     let name = format!("shrunk-{}", input.name);
     let file = out.join(format!("{name}.toml"));
     let limit = Limit::runs(shrink::RUNS_MAX);
@@ -916,7 +943,8 @@ fn replay<S: System>(system: &S, dir: &Path, inspection: &S::Inspection) -> anyh
         outln!("changed    {path} differs from the recorded run's");
     }
     let looks_fixed = run.outcome.verdict == Verdict::Valid
-        && matches!(recorded.outcome.verdict, Verdict::Invalid { .. });
+        && matches!(recorded.outcome.verdict, Verdict::Invalid { .. })
+        && !recorded.outcome.verdict.is_missed_expectation();
     if run.outcome.fingerprint == recorded.outcome.fingerprint {
         outln!("result     the fingerprint matches the recorded one");
         if looks_fixed {
@@ -982,6 +1010,23 @@ impl<T> FailingRun<T> {
             amplify_command: amplify::command_for(system, dir),
         })
     }
+
+    /// Fails if the run has missed an expectation, which holds only for its own scenario.
+    fn check_changeable(&self, system: &impl System<Settings = T>) -> anyhow::Result<()> {
+        if !system.has_expectations(&self.scenario) {
+            return Ok(());
+        }
+        let verdict = match &self.recorded {
+            Some(outcome) => outcome.verdict.clone(),
+            None => system.run(&self.scenario, Keep::Outcome).outcome.verdict,
+        };
+        ensure!(
+            !verdict.is_missed_expectation(),
+            "this run has missed an expectation of its file, and a changed scenario would ask another \
+             question; use `report` to see the cause, or `sweep` to see how often it happens"
+        );
+        Ok(())
+    }
 }
 
 impl FailureArgs {
@@ -1033,6 +1078,7 @@ fn is_within(path: &Path, other: &Path) -> bool {
 
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> anyhow::Result<u8> {
     let input = args.failure.load(system)?;
+    input.check_changeable(system)?;
     let name = format!("shrunk-{}", input.name);
     let out = match &args.out {
         Some(path) => path.clone(),

@@ -338,7 +338,12 @@ impl Nemesis {
                     Direction::In => "cannot receive from the rest",
                 };
                 let names = self.names.describe_servers(side);
-                let what = format!("servers {names} and half of the clients {what}");
+                let clients = if self.client_sites.is_empty() {
+                    "half of the clients"
+                } else {
+                    "the clients on their side"
+                };
+                let what = format!("servers {names} and {clients} {what}");
                 (*side.first()?, what)
             }
             Fault::PartitionRing {} => (
@@ -613,10 +618,14 @@ impl Nemesis {
         let place = |server: &u16| usize::from(server - 1);
         match fault {
             Fault::PartitionHalves { side, direction } => {
-                // Clients are divided by the parity of their number, so that both sides have some.
+                // Clients without a site are divided by the parity of their number, so that both sides
+                // have some.
                 let inside = |node: Endpoint| match node {
                     Endpoint::Server(id) => side.contains(&id),
-                    Endpoint::Client(number) => number % 2 == 0,
+                    Endpoint::Client(number) => match self.client_sites.get(&number) {
+                        Some(site) => side.contains(site),
+                        None => number % 2 == 0,
+                    },
                 };
                 let (near, far) = servers(&all)
                     .into_iter()

@@ -90,6 +90,8 @@ pub struct Nemesis {
     targets: Vec<u16>,
     names: MachineNames,
     clients: u32,
+    /// The server near which a client is located, for the clients that have one.
+    client_sites: BTreeMap<u32, u16>,
     restart_ns: u64,
     /// How long clients are partitioned from a deposed leader.
     deposed_ns: u64,
@@ -216,6 +218,13 @@ impl Nemesis {
         nemesis
     }
 
+    /// Locates clients, by their number, near a server. A partition into halves keeps them on its side.
+    #[must_use]
+    pub fn with_client_sites(mut self, sites: BTreeMap<u32, u16>) -> Nemesis {
+        self.client_sites = sites;
+        self
+    }
+
     /// Creates a nemesis that only restarts servers, until [`Nemesis::schedule_plan`] is called.
     pub fn idle<S>(scenario: &Scenario<S>, params: &SystemParams, clients: u32) -> Nemesis {
         let servers = scenario.cluster.servers();
@@ -231,6 +240,7 @@ impl Nemesis {
             targets: (1..=servers).collect(),
             names: MachineNames::default(),
             clients,
+            client_sites: BTreeMap::new(),
             restart_ns: params.restart_ms * NS_PER_MS,
             deposed_ns: params.election_timeout_ms.min(params.step_down_ms / 2) * NS_PER_MS,
             bare_quorum: scenario.phases.has_bare_quorum(),

@@ -65,8 +65,8 @@ impl PlannedFault {
 }
 
 /// The server that a fault affects.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(into = "String")]
 pub enum Target {
     /// The running leader of the latest epoch; without one, the first running voter.
     Leader,
@@ -115,11 +115,23 @@ impl FromStr for Target {
     }
 }
 
-impl TryFrom<String> for Target {
-    type Error = String;
+impl<'de> Deserialize<'de> for Target {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Target, D::Error> {
+        struct Text;
 
-    fn try_from(text: String) -> Result<Target, String> {
-        text.parse()
+        impl serde::de::Visitor<'_> for Text {
+            type Value = Target;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(r#"a target such as "server 1", "follower 1" or "leader""#)
+            }
+
+            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Target, E> {
+                text.parse().map_err(E::custom)
+            }
+        }
+
+        from.deserialize_str(Text)
     }
 }
 

@@ -461,6 +461,20 @@ pub(super) fn check_effects<S>(scenario: &Scenario<S>, cluster: Cluster, problem
     }
 }
 
+/// Reports the durations that a run would ignore.
+pub(super) fn check_durations(plan: &[PlannedFault], problems: &mut Problems) {
+    for (index, planned) in plan.iter().enumerate() {
+        let kind = planned.fault.kind();
+        if planned.for_ms > 0 && kind.is_instantaneous() {
+            let mut what = format!("`{kind}` is instantaneous; remove the key");
+            if kind == FaultKind::Terminate {
+                what += ", or use `kill` to keep the server down";
+            }
+            problems.add(format!("plan[{index}].for_ms"), what);
+        }
+    }
+}
+
 /// True for faults that have no effect if their duration is zero.
 fn needs_duration(fault: &Fault) -> bool {
     match fault {

@@ -4,7 +4,8 @@
 //! [`Scenario::to_toml`] reads back as an equal scenario.
 
 use super::check::{
-    Problem, Problems, check, check_effects, check_events, check_servers, check_support,
+    Problem, Problems, check, check_durations, check_effects, check_events, check_servers,
+    check_support,
 };
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
@@ -217,15 +218,27 @@ impl ScenarioFile {
         }
         check_all(system, &written, cluster, &mut problems);
         check_effects(&scenario, cluster, &mut problems);
+        if !self.is_saved(system) {
+            check_durations(&scenario.plan, &mut problems);
+        }
         system.check_constraints(&scenario, cluster, &mut problems);
         if !problems.0.is_empty() {
             return Err(self.error(&problems.0));
         }
         if !self.table.contains_key("plan") {
             scenario.plan = system.plan(&scenario);
+            scenario.clear_ignored_durations();
         }
         scenario.plan.sort_by_key(|planned| planned.at_ms);
         Ok(scenario)
+    }
+
+    /// True if the file sets every value, as that of a run directory does. Its plans may have been
+    /// generated, so the rules for what a person writes do not apply.
+    pub fn is_saved(&self, system: &impl System) -> bool {
+        let mut missing = Problems::default();
+        add_missing("", &system.sample(0).to_table(), &self.table, &mut missing);
+        missing.is_empty()
     }
 
     /// Overlays the generated scenario with the values of the file, skipping values of the wrong
@@ -284,7 +297,9 @@ impl ScenarioFile {
 impl<T: Serialize + DeserializeOwned> Scenario<T> {
     /// Serializes the scenario as a file that sets every value.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("a scenario can be serialized as TOML")
+        let text = toml::to_string(self).expect("a scenario can be serialized as TOML");
+        // A reader could not tell this header from one that a person has written.
+        text.replace("\n[expect]\n\n", "\n")
     }
 
     /// Reads a file that sets every value. [`System::check_constraints`] is skipped, because the
@@ -336,7 +351,8 @@ fn resolve_names(mut file: Table, names: &MachineNames) -> Table {
     file
 }
 
-/// Reports every required value that the file lacks. A missing list counts as empty.
+/// Reports every required value that the file lacks. A missing list or table counts as empty, and a
+/// missing switch as off, if that is its generated value.
 fn add_missing(path: &str, whole: &Table, file: &Table, problems: &mut Problems) {
     for (name, value) in whole {
         match (value, file.get(name)) {
@@ -344,6 +360,8 @@ fn add_missing(path: &str, whole: &Table, file: &Table, problems: &mut Problems)
                 add_missing(&format!("{path}{name}."), whole, file, problems);
             }
             (Value::Array(list), None) if list.is_empty() && (path, &**name) != ("", "plan") => {}
+            (Value::Table(table), None) if table.is_empty() => {}
+            (Value::Boolean(false), None) => {}
             (_, None) => problems.add(format!("{path}{name}"), MISSING),
             (_, Some(_)) => {}
         }
@@ -360,6 +378,17 @@ fn check_all<S: System>(
     check_servers(scenario, cluster, problems);
     check_events(&scenario.plan, &system.event_kinds(), problems);
     system.check(scenario, cluster, problems);
+}
+
+impl<T> Scenario<T> {
+    /// Sets the duration of each instantaneous fault to 0, because a file must not give one.
+    pub(crate) fn clear_ignored_durations(&mut self) {
+        for planned in &mut self.plan {
+            if planned.fault.kind().is_instantaneous() {
+                planned.for_ms = 0;
+            }
+        }
+    }
 }
 
 impl<T: Serialize> Scenario<T> {
@@ -389,7 +418,10 @@ fn overlay<T: DeserializeOwned>(
                         "unknown field `{key}`, expected one of {known}"
                     )));
                 }
-                (Some(Value::Table(inner)), Value::Table(over)) => replace(inner, over)?,
+                // The keys of an empty table are optional, and the deserializer checks them.
+                (Some(Value::Table(inner)), Value::Table(over)) if !inner.is_empty() => {
+                    replace(inner, over)?
+                }
                 (Some(old), new) => *old = new.clone(),
             }
         }

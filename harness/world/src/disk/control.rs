@@ -146,7 +146,7 @@ impl DiskControl {
             if let Some(bytes) = bytes {
                 let text = format!("the disk is full at {bytes} bytes");
                 self.log(env, TraceKind::DiskFault, &text);
-            } else {
+            } else if directory.space_bytes.is_some() {
                 self.log(env, TraceKind::Adjust, "the disk has free space again");
             }
             directory.space_bytes = bytes;

@@ -120,6 +120,10 @@ impl Conductor {
         scenario.set_latencies(&world, &servers, &near);
         builder.set_bandwidths(&servers);
         let drifts = scenario.set_clocks(&world, &servers);
+        let sites = (0..)
+            .zip(&near)
+            .filter_map(|(number, (_, site))| Some((number, (*site)?)))
+            .collect();
         let number = u32::try_from(clients.len()).expect("there are at most a few hundred clients");
         let faults_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let params = scenario::params(&scenario);
@@ -130,7 +134,7 @@ impl Conductor {
             may_wait: scenario.settings.faults_wait,
             awaited: None,
             builder: builder.clone(),
-            nemesis: Nemesis::new(&scenario, &params, number, faults_ns),
+            nemesis: Nemesis::new(&scenario, &params, number, faults_ns).with_client_sites(sites),
             injector: WorldFaultInjector::new(
                 world.clone(),
                 FileFaults::new(stream.clone(), signals),
@@ -596,8 +600,12 @@ impl Conductor {
         if self.has_custom_clients {
             return Some(format!("the client on host c{number}"));
         }
-        let kind = config::clients_of(&self.scenario).get(number)?.spec.kind;
-        Some(format!("the {} client on host c{number}", kind.name()))
+        let client = config::clients_of(&self.scenario).into_iter().nth(number)?;
+        let kind = client.spec.kind.name();
+        let index = client.index;
+        Some(format!(
+            "`{kind}` client {index} (whose machine is c{number} in the trace)"
+        ))
     }
 
     /// True if all these servers serve clients and have applied the same transaction with the same

@@ -1,0 +1,152 @@
+//! The table `[expect]` of a scenario file, and the example of the book.
+
+use crate::readme::README;
+use gamekeeper_reports::rundir::{EXPECTATION, Outcome, Verdict};
+use gamekeeper_runner::{Keep, System};
+use gamekeeper_sim::Gamekeeper;
+use gamekeeper_sim::scenario::{Scenario, ScenarioError, ScenarioFile};
+use std::fs;
+use std::path::Path;
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const EXAMPLE: &str = include_str!("../../../scenarios/expectations/two-data-centres.toml");
+const BOOK: &str = include_str!("../../../docs/sim/scenarios.md");
+
+/// The leader is killed once, and a client near the other servers loses them for 8 s.
+const FAILOVER: &str = r#"
+cluster = { voters = 3, observers = 0 }
+timing = { tick_ms = 500, session_timeout_ms = 3000 }
+workloads = [{ kind = "register", clients = 1, servers = [1] }]
+plan = [
+    { at_ms = 500, for_ms = 1000, fault = { kind = "kill", target = "leader" } },
+    { at_ms = 3000, for_ms = 8000, fault = { kind = "partition-clients", target = "server 1" } },
+]
+"#;
+
+fn resolve(text: &str) -> Result<Scenario, ScenarioError> {
+    ScenarioFile::parse(text)?.resolve(&Gamekeeper::default(), Some(0), None)
+}
+
+fn run(text: &str) -> Outcome {
+    let scenario = resolve(text).unwrap();
+    Gamekeeper::default().run(&scenario, Keep::Outcome).outcome
+}
+
+/// Returns the printed run if it has missed an expectation.
+fn print_miss(outcome: &Outcome) -> String {
+    let report = outcome.print("", "");
+    assert!(
+        report.contains(&format!("invalid: {EXPECTATION}")),
+        "{report}"
+    );
+    report
+}
+
+#[test]
+fn each_expectation_holds_at_its_figure_and_fails_below_it() {
+    let plain = run(&format!("{FAILOVER}expect = {{}}"));
+    let totals = plain.clients.as_ref().unwrap().totals;
+    let figures = [
+        (
+            "write_gap_ms_max",
+            totals.write_gap_ns.unwrap().div_ceil(1_000_000),
+        ),
+        ("expired_sessions_max", totals.expired_sessions),
+        ("disconnections_max", totals.disconnections),
+        ("elections_max", 1),
+    ];
+    let limits = figures.map(|(key, figure)| format!("expect.{key} = {figure}\n"));
+    let met = run(&format!("{FAILOVER}{}", limits.concat()));
+    assert_eq!(met.verdict, Verdict::Valid);
+    assert_eq!(met.fingerprint, plain.fingerprint);
+
+    for (key, figure) in figures {
+        let missed = run(&format!("{FAILOVER}expect.{key} = {}", figure - 1));
+        let report = print_miss(&missed);
+        assert!(
+            report.contains(&format!("`expect.{key}` allows")),
+            "{report}"
+        );
+        assert!(report.contains("not a guarantee of the server"), "{report}");
+    }
+}
+
+#[test]
+fn a_gap_without_a_writer_is_vacuous() {
+    let outcome = run(r#"
+        plan = []
+        phases.faults_ms = 1000
+        cluster = { voters = 1, observers = 0 }
+        workloads = [{ kind = "reader", clients = 1 }]
+        expect.write_gap_ms_max = 1000
+    "#);
+    assert_eq!(outcome.verdict.name(), "vacuous");
+}
+
+#[test]
+fn a_saved_scenario_keeps_its_expectations() {
+    let scenario = resolve(EXAMPLE).unwrap();
+    assert_eq!(resolve(&scenario.to_toml()), Ok(scenario));
+}
+
+#[test]
+fn settings_without_an_effect_are_rejected() {
+    let cluster = "cluster = { voters = 3, observers = 0, spares = 0 }";
+    for (text, remedy) in [
+        ("expect.latency_ms_max = 1", "write_gap_ms_max"),
+        (
+            "plan = [{ at_ms = 0, for_ms = 5, fault = { kind = 'terminate', target = 'leader' } }]",
+            "is instantaneous",
+        ),
+        (
+            "operator.plan = [{ at_ms = 0, action = { kind = 'add', count = 2 } }]",
+            "set `cluster.spares` to 2",
+        ),
+    ] {
+        let error = resolve(&format!("{cluster}\n{text}")).unwrap_err();
+        assert!(error.to_string().contains(remedy), "{error}");
+    }
+}
+
+#[test]
+fn the_example_fails_as_printed_and_holds_after_the_change() {
+    let missed = run(EXAMPLE);
+    let report = print_miss(&missed);
+    let near_and_far = &missed.clients.as_ref().unwrap().workloads;
+    assert_eq!(near_and_far[0].expiries_ns.len(), 0, "{report}");
+    assert_eq!(near_and_far[1].expiries_ns.len(), 3, "{report}");
+
+    let changed = run(&EXAMPLE.replace("timeout_ms = 10000", "timeout_ms = 40000"));
+    assert_eq!(changed.verdict, Verdict::Valid);
+
+    let find_figures = |report: &str| {
+        let figures = report
+            .lines()
+            .find_map(|line| line.strip_prefix("clients "));
+        figures.unwrap().trim().to_owned()
+    };
+    let (_, settings) = EXAMPLE.split_at(EXAMPLE.find("cluster").unwrap());
+    for text in [README, BOOK] {
+        assert!(text.contains(settings));
+        assert!(text.contains(&find_figures(&report)), "{report}");
+    }
+    let report = changed.print("", "");
+    assert!(BOOK.contains(&find_figures(&report)), "{report}");
+}
+
+/// An expectation is no guarantee, so a fresh seed could miss it without a bug.
+#[test]
+fn the_files_of_the_nightly_run_have_no_expectations() {
+    for directory in ["scenarios", "scenarios/regressions", "scenarios/negative"] {
+        for entry in fs::read_dir(Path::new(ROOT).join(directory)).unwrap() {
+            let path = entry.unwrap().path();
+            if path
+                .extension()
+                .is_some_and(|extension| extension == "toml")
+            {
+                let file = ScenarioFile::parse(&fs::read_to_string(&path).unwrap()).unwrap();
+                assert!(!file.has_key("expect"), "{}", path.display());
+            }
+        }
+    }
+}
