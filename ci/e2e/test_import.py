@@ -58,7 +58,10 @@ def write_randomly(client, rng, count):
 
 def gamekeeper(*arguments):
     done = subprocess.run([GAMEKEEPER, *arguments], capture_output=True, text=True, check=False)
-    assert done.returncode == 0 and "WARN" not in done.stderr, done.stderr
+    assert done.returncode == 0, done.stderr
+    # Every import that keeps sessions warns of their passwords.
+    warnings = [line for line in done.stderr.splitlines() if "WARN" in line]
+    assert all("imported sessions have passwords" in line for line in warnings), done.stderr
     return done.stdout
 
 
