@@ -194,6 +194,10 @@ fn generate_storm(scenario: &mut Scenario, file: &ScenarioFile, features: Featur
         // An incident sets no values, so the timeouts and the clients stay as they were sampled.
         Features::Named(named) if named.iter().all(|feature| feature.is_incident()) => {
             operator_plan::add_plan(scenario, file, named);
+            // The timeouts were sampled for a LAN. Those of a real deployment stay as they are.
+            if file.has_key("network.links") && !file.has_key("expect") {
+                profile::meet_conditions(scenario, file);
+            }
         }
         Features::Named(named) => {
             profile::apply(scenario, file, named, rng);

@@ -83,6 +83,23 @@ fn partial_file_is_completed() {
 }
 
 #[test]
+fn open_timeouts_meet_the_timing_conditions_of_the_links_in_a_file() {
+    let text = "profile = []
+        cluster = { voters = 3, observers = 0 }
+        timing.tick_ms = 200
+        network.links = [{ servers = [1], round_trip_ms = 200 }]";
+    for seed in 0..20 {
+        let timing = resolve(text, Some(seed)).unwrap().settings.timing;
+        // Condition 2 of `docs/operating/sizing.md`: four ping intervals and eight round trips.
+        let needed_ms = 4 * 66 + 8 * 200;
+        assert!(
+            timing.tick_ms * timing.sync_limit >= needed_ms,
+            "{timing:?}"
+        );
+    }
+}
+
+#[test]
 fn most_specific_link_applies_in_any_order() {
     let cluster = "cluster = { voters = 3, observers = 1 }\n";
     let all = "[[network.links]]\nservers = [1, 4]\nround_trip_ms = 35\n";
