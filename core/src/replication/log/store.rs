@@ -448,12 +448,16 @@ impl RunningStore {
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) -> Result<(), StoreError> {
+        let closed_before = self.log.closed_segments();
         if let Some(outcome) = self.log.finished(job, result, now, jobs, out) {
             if outcome?.is_some() {
                 // The old snapshots may go only now. Until the new segment is durable, recovery
                 // ignores the leader's snapshot, and would have no state without them.
                 self.snapshots.installed(jobs, out);
                 self.space.invalidate(self.usage(), jobs, out);
+            } else if self.space.is_tight() && self.log.closed_segments() > closed_before {
+                // The last snapshot may already cover the segment, and the next may not fit beside it.
+                self.purge(jobs, out);
             }
             return Ok(());
         }

@@ -82,6 +82,24 @@ fn restart_on_a_tight_disk(fixture: &mut StoreFixture) {
 }
 
 #[test]
+fn a_segment_that_closes_after_its_snapshot_is_deleted_on_a_tight_disk() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.complete(&[Epochs]);
+    restart_on_a_tight_disk(&mut fixture);
+    let first = newest_file(&fixture, "log.");
+    for _ in 0..30 {
+        fixture.complete(&[Append(1), Snapshot]);
+        let mut next = fixture.clone();
+        next.complete(&[Append(1)]);
+        let mut files = next.disk.listing();
+        files.retain(|(file, _)| file.starts_with("log."));
+        assert_eq!(files.len(), 1, "{files:?}");
+        check_survives_power_loss(&next);
+    }
+    assert_ne!(newest_file(&fixture, "log."), first);
+}
+
+#[test]
 fn a_repair_is_not_retried_once_its_segment_exists() {
     let newest_segment = |fixture: &StoreFixture| {
         fixture
