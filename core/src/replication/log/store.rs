@@ -448,16 +448,16 @@ impl RunningStore {
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) -> Result<(), StoreError> {
-        let closed_before = self.log.closed_segments();
         if let Some(outcome) = self.log.finished(job, result, now, jobs, out) {
             if outcome?.is_some() {
                 // The old snapshots may go only now. Until the new segment is durable, recovery
                 // ignores the leader's snapshot, and would have no state without them.
                 self.snapshots.installed(jobs, out);
                 self.space.invalidate(self.usage(), jobs, out);
-            } else if self.space.is_tight() && self.log.closed_segments() > closed_before {
-                // The last snapshot may already cover the segment, and the next may not fit beside it.
-                self.purge(jobs, out);
+            } else if self.space.is_tight() && self.retire(jobs, out) {
+                // The job has closed or truncated a segment that the last snapshot covers. The next
+                // snapshot may not fit beside it.
+                self.space.invalidate(self.usage(), jobs, out);
             }
             return Ok(());
         }
@@ -528,16 +528,18 @@ impl RunningStore {
         self.space.invalidate(self.usage(), jobs, out);
     }
 
-    /// Deletes snapshots and segments that are not needed any more.
-    fn retire(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+    /// Deletes snapshots and segments that are not needed any more. Returns true if there were any.
+    fn retire(&mut self, jobs: &mut Jobs, out: &mut StoreOut) -> bool {
         let Some((mut names, zxid)) = self.snapshots.retire(self.space.is_tight()) else {
-            return;
+            return false;
         };
         // `zxid` is that of the oldest retained snapshot, which is durable. If a newer one turns
         // out to be corrupt, the log after `zxid` is this server's only copy of those entries.
         names.extend(self.log.retire(zxid));
-        if !names.is_empty() {
-            jobs.start(DiskLane::Snapshot, vec![delete_files(names)], out);
+        if names.is_empty() {
+            return false;
         }
+        jobs.start(DiskLane::Snapshot, vec![delete_files(names)], out);
+        true
     }
 }

@@ -332,10 +332,6 @@ impl LogWriter {
             .map(|(segment, _)| segment)
     }
 
-    pub fn closed_segments(&self) -> usize {
-        self.layout.closed.len()
-    }
-
     /// The size of the segments that a snapshot at `zxid` would make obsolete, in bytes.
     pub fn covered_bytes(&self, zxid: Zxid) -> u64 {
         self.covered(zxid).map(|segment| segment.end).sum()

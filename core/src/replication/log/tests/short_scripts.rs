@@ -89,12 +89,14 @@ fn a_segment_that_closes_after_its_snapshot_is_deleted_on_a_tight_disk() {
     let first = newest_file(&fixture, "log.");
     for _ in 0..30 {
         fixture.complete(&[Append(1), Snapshot]);
-        let mut next = fixture.clone();
-        next.complete(&[Append(1)]);
-        let mut files = next.disk.listing();
-        files.retain(|(file, _)| file.starts_with("log."));
-        assert_eq!(files.len(), 1, "{files:?}");
-        check_survives_power_loss(&next);
+        for script in [&[Append(1)][..], &[Append(1), Truncate(1)]] {
+            let mut next = fixture.clone();
+            next.complete(script);
+            let mut files = next.disk.listing();
+            files.retain(|(file, _)| file.starts_with("log."));
+            assert_eq!(files.len(), 1, "{files:?}");
+            check_survives_power_loss(&next);
+        }
     }
     assert_ne!(newest_file(&fixture, "log."), first);
 }
