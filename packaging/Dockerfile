@@ -7,7 +7,7 @@
 # Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in the simulator's output.
 #
 # The build stage and the base image use the same Debian release, so that the binaries find a
-# matching C library. Another BASE needs bash, useradd and setpriv.
+# matching C library. Another BASE needs bash, useradd, namei and setpriv.
 ARG BASE=runtime
 FROM rust:1.95-slim-trixie AS build
 COPY . /src

@@ -64,34 +64,50 @@ each_setting() {
 }
 unless_default() { [ "$2" = "$3" ] || setting "$1" "$2"; }
 
-# DIRECTORY FILE: writes standard input to a file below the directory. Root does so as the directory's owner,
-# who may have planted a link. An incomplete file must not count as the operator's at the next start.
-write_file() {
-  local switch=()
-  if [[ $EUID == 0 && ! -O $1 ]]; then
-    switch=(setpriv --reuid "$(stat -Lc %u "$1")" --regid 65534 --clear-groups)
+# PATH: prints the ordinary user who owns a symbolic link on the way to it, and can therefore redirect it.
+find_link_owner() { namei -o "$1" 2> /dev/null | sed -nE 's/^ +l +(\S+).*/\1/p' | grep -vxm 1 root || :; }
+
+# DIRECTORY COMMAND…: runs a command that changes something in the directory. Root does so as the user
+# who may have planted a link there, or on the way to it.
+as_owner() {
+  local user nearest=$1
+  until [ -e "$nearest" ]; do nearest=$(dirname "$nearest"); done
+  user=$(find_link_owner "$1")
+  [[ -n $user || -O $nearest ]] || user=$(stat -Lc %u "$nearest")
+  if [[ $EUID == 0 && -n $user ]]; then
+    setpriv --reuid "$user" --regid 65534 --clear-groups "${@:2}"
+  else
+    "${@:2}"
   fi
+}
+
+make_directory() { [ -d "$1" ] || as_owner "$1" mkdir -p "$1"; }
+
+# DIRECTORY FILE: writes standard input to a file below the directory. An incomplete file must not count as the
+# operator's at the next start.
+write_file() {
   # shellcheck disable=SC2016 # The inner shell expands $1.
-  "${switch[@]}" sh -ec 'mkdir -p "${1%/*}"; cat > "$1.new"; sync "$1.new"; mv "$1.new" "$1"' sh "$2"
+  as_owner "$1" sh -ec 'mkdir -p "${1%/*}"; cat > "$1.new"; sync "$1.new"; mv "$1.new" "$1"' sh "$2"
 }
 
 # Writes zoo.cfg and myid, unless they exist.
 prepare() {
-  mkdir -p "$data"
+  make_directory "$data"
   if is_generated; then
     local within=$conf
     if [ "$cfg" != "$conf/zoo.cfg" ]; then
       warn "$conf has no zoo.cfg and is not writable, so the variables go to $cfg"
       within=$data
     fi
-    mkdir -p "$within" ${log:+"$log"}
+    make_directory "$within"
+    [ -z "$log" ] || make_directory "$log"
     write_file "$within" "$cfg" <<< "$(each_setting setting)"
   fi
   [[ -f $cfg && -r $cfg ]] || fail "$cfg is not a file that user $EUID can read: check its mount and its owner"
   if [ ! -e "$data/myid" ]; then
     local lines listed
     lines=$(configured dynamicConfigFile)
-    listed=$(sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p" "${lines:-$cfg}")
+    listed=$(sed -nE "s/^\s*server\.([0-9]+)[=:[:space:]]+$(uname -n)[.:].*/\1/p" "${lines:-$cfg}")
     [[ $listed =~ ^[0-9]+$ ]] || listed=1 # No line has this host, or several do.
     write_file "$data" "$data/myid" <<< "${ZOO_MY_ID:-$listed}"
   fi
@@ -291,13 +307,25 @@ parse_server_arguments() {
   case $file in */*) cfg=$file ;; ?*) cfg=$ZOOCFGDIR/$file ;; esac
 }
 
-# Gives root the image's volumes, unless they hold data of another user.
+# DIRECTORY: true unless an ordinary user has put something there, or on the way to it, that root could follow.
+is_unused() {
+  [ -z "$(find_link_owner "$1")$(find -H "$1" -mindepth 1 ! -user 0 ! \( -type f -name myid \) -print -quit)" ]
+}
+
+# Gives root the image's volumes, unless another user has used them.
 keep_root() {
   local dir
   dir=$(configured dataDir)
-  [[ ! $data -ef $dir ]] || has_own_data "$data" || chown 0 "$data"
+  if [[ $data -ef $dir ]] && is_unused "$data"; then chown 0 "$data"; fi
   [[ -e $dir && ! -O $dir || -e $dir/gamekeeper && ! -O $dir/gamekeeper ]] && return
-  [[ ! $log -ef $(configured dataLogDir) ]] || chown 0 "$log"
+  if [[ $log -ef $(configured dataLogDir) ]] && is_unused "$log"; then chown 0 "$log"; fi
+}
+
+# DIRECTORY: creates it, and gives it to the image's user. A link of that user could lead to any directory of root.
+give_to_zookeeper() {
+  [ -z "$(find_link_owner "$1")" ] || return 0
+  mkdir -p "$1"
+  [ -z "$(find -H "$1" ! -user zookeeper -print -quit)" ] || chown -hR zookeeper "$(realpath "$1")"
 }
 
 server() {
@@ -320,9 +348,27 @@ server() {
   esac
 }
 
+# The arguments are those of zkCli.sh. As in Java, its file overrides only the JVM flags that it sets.
 shell() {
-  [[ $* == *-client-configuration* ]] || exec zkcli --client-configuration <(properties {CLIENT_,}JVMFLAGS) "$@"
-  exec zkcli "$@"
+  local options=() file=/dev/null
+  while [[ ${1:-} == -* ]]; do
+    case $1 in
+      -client-configuration | --client-configuration)
+        file=${2:?$1 needs a file}
+        shift
+        ;;
+      --client-configuration=*) file=${1#*=} ;;
+      -server | --server | -timeout | --timeout)
+        options+=("$1" "${2:?$1 needs a value}")
+        shift
+        ;;
+      *) options+=("$1") ;;
+    esac
+    shift
+  done
+  # Without its file, the client would connect in plaintext.
+  [[ -r $file && ! -d $file ]] || fail "$file is not a file that user $EUID can read: correct -client-configuration"
+  exec zkcli --client-configuration <(properties {CLIENT_,}JVMFLAGS; cat "$file") "${options[@]}" "$@"
 }
 
 locate
@@ -334,8 +380,8 @@ fi
 [ $# != 0 ] || set -- zkServer.sh start-foreground
 check_start "$@"
 if [[ $1 == zkServer.sh && $EUID == 0 ]]; then
-  mkdir -p "$data" ${log:+"$log"}
-  find -H "$data" ${log:+"$log"} ! -user zookeeper -exec chown --no-dereference zookeeper {} +
+  give_to_zookeeper "$data"
+  [ -z "$log" ] || give_to_zookeeper "$log"
   [ ! -w /logs ] || chown zookeeper /logs
   exec setpriv --reuid zookeeper --regid zookeeper --clear-groups "$0" "$@"
 fi

@@ -190,6 +190,8 @@ impl Tls {
         let bytes = fs::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
         let mut all = properties::read(&bytes).map_err(|error| format!("{shown}: {error}"))?;
         for property in &mut all {
+            // ZooKeeper trims the keys too, with Java's `String.trim`.
+            property.key = property.key.trim_matches(|letter| letter <= ' ').into();
             property.value = decode_utf8(property.value.trim_ascii());
         }
         let find = |key: &str| all.iter().rfind(|property| property.key == key);

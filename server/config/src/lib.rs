@@ -537,10 +537,14 @@ fn my_id(data_dir: &Path, servers: &BTreeMap<ServerId, Member>) -> Result<Server
     })?;
     let first = text.lines().next().unwrap_or_default().trim();
     let known = |id: &ServerId| servers.contains_key(id);
-    match first.parse().ok().map(ServerId).filter(known) {
-        Some(id) => Ok(id),
-        None => invalid(format!(
+    match first.parse().map(ServerId) {
+        Ok(id) if known(&id) => Ok(id),
+        Ok(_) => invalid(format!(
             "{shown} contains {first:?}, but there is no server.{first} line"
+        )),
+        // The file may be a link to one that only root can read, so its content is not shown.
+        Err(_) => invalid(format!(
+            "{shown} does not begin with a server id; it must contain the N of this server's server.N line"
         )),
     }
 }

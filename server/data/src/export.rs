@@ -1,12 +1,12 @@
 //! Converts this server's data into a snapshot of Apache ZooKeeper.
 
 use super::copy::{StoreDirs, TempDir};
-use super::owner::{find_foreign_link, is_inside};
+use super::owner::{find_foreign_link, is_inside, roots};
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
 use anyhow::bail;
 use bytes::Bytes;
-use gamekeeper_config::ZooCfg;
+use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::server::recover::{close_sessions, finish_closing_sessions};
@@ -18,7 +18,7 @@ use nix::unistd::Uid;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tracing::warn;
 
 /// The prefix of an export's temporary directories.
@@ -37,7 +37,9 @@ pub async fn export(
     check_quorum: impl AsyncFnOnce(&ZooCfg) -> Result<(), String>,
 ) -> anyhow::Result<String> {
     require_data(cfg)?;
-    if is_inside(cfg, to) {
+    // Through a link, the owner of the directories could have root export data that only root may read.
+    let is_redirected = roots(cfg).any(|root| find_foreign_link(&own_dir(root)).is_some());
+    if is_redirected || is_inside(cfg, to) {
         become_owner(cfg)?;
     }
     if let Some(link) = find_foreign_link(to) {
@@ -197,6 +199,8 @@ pub fn describe_staleness(time_ms: i64) -> String {
 /// Rejects a directory in which another user could replace the exported files.
 pub fn check_exclusive(dir: &Path) -> anyhow::Result<()> {
     let hint = "choose a directory that you own with --to";
+    // With a trailing slash, `lstat` would follow the last link.
+    let dir: &PathBuf = &dir.components().collect();
     for found in [dir.symlink_metadata(), dir.metadata()] {
         let found = found.map_err(|error| at(dir, error))?;
         let shown = dir.display();

@@ -175,7 +175,9 @@ pub async fn import(
         let dirs = [apache_dir(source), own_dir(source)];
         owner::is_inside(cfg, source)
             && (owner::find_foreign_link(source).is_some()
-                || dirs.iter().any(|dir| owner::is_controlled_by_user(dir)))
+                || dirs
+                    .iter()
+                    .any(|dir| dir.exists() && owner::is_controlled_by_other(dir)))
     };
     if is_replaceable(from) || is_replaceable(from_logs) {
         become_owner(cfg)?;
@@ -440,9 +442,12 @@ async fn read_store(
     dirs: &StoreDirs,
     options: ReadOptions,
 ) -> anyhow::Result<Imported> {
-    let within = match export::check_exclusive(&cfg.data_dir) {
-        Ok(()) => cfg.data_dir.clone(),
-        Err(_) => std::env::temp_dir(),
+    let is_own = !owner::is_controlled_by_other(&cfg.data_dir)
+        && export::check_exclusive(&cfg.data_dir).is_ok();
+    let within = if is_own {
+        cfg.data_dir.clone()
+    } else {
+        std::env::temp_dir()
     };
     let data = dirs
         .read_copy(config, &within, SNAPSHOT_COPY, options)

@@ -7,14 +7,26 @@
 use crate::{APACHE_DIR, at};
 use anyhow::bail;
 use gamekeeper_config::{ZooCfg, own_dir};
+use nix::fcntl::{AT_FDCWD, OFlag, openat, readlinkat};
+use nix::sys::stat::Mode;
 use nix::unistd::{Gid, Group, Uid, User, setgid, setuid};
-use std::fs::Metadata;
+use std::fs::{File, Metadata};
 use std::iter;
+use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 /// Ends the search in a loop of links. Linux follows at most 40 in one path.
 const LINKS_MAX: usize = 1_000;
+/// Opens a directory or a link itself, and does not wait for a pipe.
+#[cfg(not(target_vendor = "apple"))]
+const OPEN_ENTRY: OFlag = OFlag::O_PATH
+    .union(OFlag::O_NOFOLLOW)
+    .union(OFlag::O_CLOEXEC);
+#[cfg(target_vendor = "apple")]
+const OPEN_ENTRY: OFlag = OFlag::from_bits_retain(nix::libc::O_SYMLINK)
+    .union(OFlag::O_NONBLOCK)
+    .union(OFlag::O_CLOEXEC);
 
 /// A directory or a symbolic link, with its owner.
 struct Owned {
@@ -31,6 +43,10 @@ impl Owned {
             group: Gid::from_raw(metadata.gid()),
         }
     }
+
+    fn is_foreign(&self) -> bool {
+        !self.user.is_root() && self.user != Uid::effective()
+    }
 }
 
 /// If the process runs as root, switches to the ordinary user who owns `dataDir`, `dataLogDir`, their
@@ -46,10 +62,9 @@ pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
     let mut owned = Vec::new();
     for root in roots(cfg) {
         for dir in [&own_dir(root), root] {
-            owned.extend(find_nearest(dir));
-            owned.extend(find_links(dir));
+            owned.extend(Route::of(dir).into_owned());
         }
-        owned.extend(find_links(&root.join(APACHE_DIR)));
+        owned.extend(Route::of(&root.join(APACHE_DIR)).links);
     }
     owned.retain(|found| !found.user.is_root());
     let Some(first) = owned.first() else {
@@ -79,19 +94,17 @@ pub fn is_inside(cfg: &ZooCfg, path: &Path) -> bool {
         .any(|ancestor| roots.iter().any(|root| ancestor.starts_with(root)))
 }
 
-/// True if an ordinary user owns `path`, or a link on the way to it.
-pub fn is_controlled_by_user(path: &Path) -> bool {
-    let own = path.metadata().map(|found| Owned::new(path, &found));
-    own.iter()
-        .chain(&find_links(path))
-        .any(|found| !found.user.is_root())
+/// True if another ordinary user owns `path`, its nearest ancestor if it is missing, or a link on the way.
+pub fn is_controlled_by_other(path: &Path) -> bool {
+    Route::of(path).into_owned().any(|found| found.is_foreign())
 }
 
 /// Returns a link on the way to `path` that neither root nor this process's user has created.
 pub fn find_foreign_link(path: &Path) -> Option<PathBuf> {
-    find_links(path)
+    Route::of(path)
+        .links
         .into_iter()
-        .find(|link| !link.user.is_root() && link.user != Uid::effective())
+        .find(Owned::is_foreign)
         .map(|link| link.path)
 }
 
@@ -100,33 +113,59 @@ pub fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
     iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
 }
 
-/// The directory itself or, if it is missing, the ancestor in which it would be created.
-fn find_nearest(dir: &Path) -> Option<Owned> {
-    path::absolute(dir)
-        .ok()?
-        .ancestors()
-        .find_map(|dir| Some(Owned::new(dir, &dir.metadata().ok()?)))
+/// What the kernel passes when it resolves a path.
+#[derive(Default)]
+struct Route {
+    /// The symbolic links, even if they lead nowhere.
+    links: Vec<Owned>,
+    /// The directory itself or, if it is missing, the ancestor in which it would be created.
+    nearest: Option<Owned>,
 }
 
-/// The symbolic links that the kernel follows to resolve `path`, even if they lead nowhere.
-fn find_links(path: &Path) -> Vec<Owned> {
-    let mut links = Vec::new();
-    let mut pending = vec![path.to_path_buf()];
-    while let Some(path) = pending.pop() {
-        // With a trailing slash, `lstat` would follow the last link.
-        let path: PathBuf = path.components().collect();
-        for ancestor in path.ancestors() {
-            if let Ok(found) = ancestor.symlink_metadata()
-                && let Ok(target) = ancestor.read_link()
-                && !links.iter().any(|link: &Owned| link.path == ancestor)
-                && links.len() < LINKS_MAX
-            {
-                links.push(Owned::new(ancestor, &found));
-                pending.push(ancestor.with_file_name("").join(target));
+impl Route {
+    /// Opens each component once, relative to its open parent. Separate lookups could see different
+    /// files, so a user who swaps a directory with a link could show root neither of them.
+    fn of(path: &Path) -> Route {
+        let mut route = Route::default();
+        let Ok(mut rest) = path::absolute(path) else {
+            return route;
+        };
+        let mut dir: Option<File> = None;
+        let mut dir_path = PathBuf::new();
+        while let Some(name) = rest.iter().next().map(PathBuf::from) {
+            rest = rest.iter().skip(1).collect();
+            let parent = dir.as_ref().map_or(AT_FDCWD, File::as_fd);
+            let Ok(entry) = openat(parent, &name, OPEN_ENTRY, Mode::empty()).map(File::from) else {
+                break;
+            };
+            let Ok(metadata) = entry.metadata() else {
+                break;
+            };
+            let found = Owned::new(&dir_path.join(&name), &metadata);
+            if !metadata.is_symlink() {
+                dir_path.clone_from(&found.path);
+                dir = Some(entry);
+                route.nearest = Some(found);
+                continue;
+            }
+            route.links.push(found);
+            // Only Linux can read the very link that is open.
+            let target = if cfg!(target_os = "linux") {
+                readlinkat(&entry, "")
+            } else {
+                readlinkat(parent, &name)
+            };
+            match target {
+                Ok(target) if route.links.len() < LINKS_MAX => rest = Path::new(&target).join(rest),
+                Ok(_) | Err(_) => break,
             }
         }
+        route
     }
-    links
+
+    fn into_owned(self) -> impl Iterator<Item = Owned> {
+        self.nearest.into_iter().chain(self.links)
+    }
 }
 
 /// The directory's group, unless the user would gain its rights. `chown USER` leaves it unchanged.
@@ -149,4 +188,30 @@ fn switch_to(owner: &Owned) -> nix::Result<()> {
     nix::unistd::setgroups(&[])?;
     setgid(group)?;
     setuid(owner.user)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_route_has_every_link_and_ends_at_the_nearest_directory() {
+        let temporary = tempfile::tempdir().unwrap();
+        let base = temporary.path().canonicalize().unwrap();
+        fs::create_dir(base.join("real")).unwrap();
+        symlink(base.join("relative"), base.join("absolute")).unwrap();
+        symlink("real", base.join("relative")).unwrap();
+        symlink("loop", base.join("loop")).unwrap();
+        for rest in ["absolute", "absolute/", "absolute/missing/deeper"] {
+            let route = Route::of(&base.join(rest));
+            let paths = Vec::from_iter(route.into_owned().map(|found| found.path));
+            assert_eq!(
+                paths,
+                ["real", "absolute", "relative"].map(|name| base.join(name))
+            );
+        }
+        assert_eq!(Route::of(&base.join("loop")).links.len(), LINKS_MAX);
+    }
 }

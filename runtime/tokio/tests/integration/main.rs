@@ -114,7 +114,14 @@ fn client_settings_are_parsed_as_java_properties() {
         std::fs::write(&file, format!("{store}\n{line}\n")).unwrap();
         gamekeeper_tokio::tls::Tls::load_client(&file).map(|tls| tls.is_some())
     };
-    for rest in ["=true", ": true", " TRUE ", "\t= \\\n  true", "=tru\\u0065"] {
+    for rest in [
+        "=true",
+        ": true",
+        " TRUE ",
+        "\t= \\\n  true",
+        "=tru\\u0065",
+        "\\ =true",
+    ] {
         let line = format!("zookeeper.client.secure{rest}");
         assert_eq!(is_secure(&line), Ok(true), "{line}");
     }

@@ -5,6 +5,7 @@
 use crate::binary::{BINARY, Site, temp_dir};
 use crate::operator::{admin_site, connect, get};
 use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -161,13 +162,71 @@ fn the_server_id_comes_from_the_host_name_in_either_configuration_file() {
     let dir = temp_dir();
     let at = |name: &str| format!("{}/{name}", dir.path().display());
     fs::write(at("dynamic"), &lines).expect("writes");
-    for cfg in [lines, format!("dynamicConfigFile={}\n", at("dynamic"))] {
+    let spaced = lines.replace('=', " = ");
+    for cfg in [
+        lines,
+        spaced,
+        format!("dynamicConfigFile={}\n", at("dynamic")),
+    ] {
         fs::write(at("zoo.cfg"), &cfg).expect("writes");
         let status = entrypoint(dir.path()).arg("true").status();
         assert!(status.expect("runs").success());
         let id = fs::read_to_string(at("myid")).expect("is written");
         assert_eq!(id, "2\n", "{cfg}");
         fs::remove_file(at("myid")).expect("deletes");
+    }
+}
+
+#[test]
+fn the_shell_keeps_its_jvm_flags_beside_a_configuration_file() {
+    let dir = temp_dir();
+    let file = format!("{}/client.properties", dir.path().display());
+    fs::write(&file, "from=file\n").expect("writes");
+    let fake = dir.path().join("zkcli");
+    fs::write(&fake, "#!/bin/sh\ncat \"$2\"; shift 2; echo \"$@\"").expect("writes");
+    fs::set_permissions(&fake, fs::Permissions::from_mode(0o755)).expect("sets the mode");
+    let shell = |arguments: &[&str]| {
+        let output = entrypoint(dir.path())
+            .arg("zkCli.sh")
+            .args(arguments)
+            .env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()))
+            .env("CLIENT_JVMFLAGS", "-Dfrom=flag")
+            .output();
+        String::from_utf8(output.expect("runs").stdout).expect("is UTF-8")
+    };
+    assert_eq!(
+        shell(&["-server", "a", "-client-configuration", &file, "ls", "/"]),
+        "from=flag\nfrom=file\n-server a ls /\n"
+    );
+    assert_eq!(
+        shell(&["get", "/a-client-configuration"]),
+        "from=flag\nget /a-client-configuration\n"
+    );
+    assert_eq!(shell(&["-client-configuration", "/missing", "ls"]), "");
+}
+
+#[test]
+#[ignore = "needs root; ci/check.sh runs it"]
+fn an_entrypoint_run_as_root_follows_no_link_of_another_user() {
+    const USER: u32 = 65_534;
+    for command in [&["true"][..], &["zkServer.sh", "version"]] {
+        let dir = temp_dir();
+        let target = dir.path().join("target");
+        let link = dir.path().join("link");
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("sets the mode");
+        fs::create_dir(&target).expect("makes a directory");
+        symlink(&target, &link).expect("links");
+        lchown(&link, Some(USER), None).expect("this test must run as root");
+        let mut start = entrypoint(dir.path());
+        // The host lacks the image's user.
+        let script = fs::read_to_string(dir.path().join("start")).expect("reads");
+        let script = script.replace("-user zookeeper", "-user nobody");
+        let script = script.replace("-hR zookeeper", "-hR nobody");
+        let script = script.replace("-w /logs", "-w /none");
+        fs::write(dir.path().join("start"), script).expect("writes");
+        let output = start.args(command).env("ZOO_DATA_DIR", &link).output();
+        assert_eq!(target.metadata().expect("exists").uid(), 0, "{output:?}");
+        assert_eq!(target.read_dir().expect("lists").count(), 0, "{output:?}");
     }
 }
 
