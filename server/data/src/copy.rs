@@ -175,7 +175,10 @@ impl StoreDirs {
         if data.database.last_zxid() == Zxid::ZERO {
             let hint = match bound {
                 Some(_) => "choose a later point",
-                None => "use a server that has joined its ensemble",
+                None => {
+                    "this server has never joined its ensemble, or has lost the snapshot that its log \
+                         continues. Use another server, or follow docs/operating/restore.md"
+                }
             };
             bail!("{} contains no transactions: {hint}", dir.display());
         }

@@ -504,9 +504,14 @@ fn check_data_dir(cfg: &ZooCfg) -> anyhow::Result<()> {
     if let Some(apache) = found
         && !data::has_data(cfg)
     {
+        let step = if cfg.takes_over {
+            "check that dataDir is mounted, because it has no such directory"
+        } else {
+            "set gamekeeper.takeover=true on all servers (ZOO_TAKEOVER=true in a container)"
+        };
         bail!(
-            "{} contains Apache ZooKeeper data, and may be its last copy. To migrate that data, set \
-             gamekeeper.takeover=true on all servers (ZOO_TAKEOVER=true in a container). Only if the ensemble has \
+            "{} contains Apache ZooKeeper data, and may be its last copy. To migrate that data, {step}. \
+             Only if the ensemble has \
              already been migrated and the other servers have a leader, that data is outdated: move this directory \
              away and start the server, so that it rejoins",
             apache.display()

@@ -41,7 +41,7 @@ pub enum BootError {
     OtherSoleVoter(ServerId),
     #[error(
         "the data directory belongs to an ensemble with {0}, but zoo.cfg lists no other server. Add the server.N \
-         lines. If the other servers are lost, run `gamekeeper recover`. For an independent copy, use `gamekeeper \
+         lines. If the other servers are lost, then run `gamekeeper recover`. For an independent copy, use `gamekeeper \
          export` and `gamekeeper import`"
     )]
     NotStandalone(crate::members::Roles),
@@ -142,8 +142,8 @@ impl Boot {
     /// * This server has never seen a peer, and the operator has changed the server id or listed
     ///   other voters in `zoo.cfg`.
     ///
-    /// Only the epoch record proves either case, so neither applies after a repair, which may have
-    /// reset the record and shortened the log.
+    /// Only the epoch record proves either case, so neither applies to a configuration that is older
+    /// than a repair, which may have reset the record and shortened the log.
     ///
     /// The caller clears the epoch record before it clears the log. After a crash between those two
     /// steps, the first case applies, so this function still returns true.
@@ -222,6 +222,8 @@ mod tests {
             server: id,
             rejected: [10, 0, 0, 9].into(),
             trusted: None,
+            is_member_reached: true,
+            is_leading_clone: false,
             answer: None,
         };
         for text in [

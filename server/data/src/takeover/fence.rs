@@ -56,6 +56,12 @@ pub fn exists(cfg: &ZooCfg) -> bool {
     roots(cfg).any(|root| root.join(APACHE_DIR).join(FENCE_FILE).exists())
 }
 
+/// True if `dataDir` is known to have no fence, whether or not `dataLogDir` has one.
+pub fn is_incomplete(cfg: &ZooCfg) -> bool {
+    let fence = cfg.data_dir.join(APACHE_DIR).join(FENCE_FILE);
+    matches!(fence.try_exists(), Ok(false))
+}
+
 /// Reads the stage, or returns `None` if there is no fence. Unrecognised text counts as
 /// [`Stage::Imported`], which is the safe choice because it preserves all data.
 pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Stage>> {

@@ -157,7 +157,7 @@ fn report_missing_data(cfg: &ZooCfg) -> anyhow::Result<()> {
     }
     warn!(
         "{problem}. If the data is lost, this server can fetch it once the other voters have a leader, \
-         provided that gamekeeper.takeover is still set"
+         provided that gamekeeper.takeover is still set. With a new dataDir, also move {APACHE_DIR} out of dataLogDir"
     );
     Ok(())
 }
@@ -166,10 +166,10 @@ fn report_missing_data(cfg: &ZooCfg) -> anyhow::Result<()> {
 /// deleted `version-2` in order to reset the server.
 pub fn warn_if_unfenced(cfg: &ZooCfg) {
     let file = imported_file(cfg);
-    if file.exists() && matches!(fence::read(cfg), Ok(None)) {
+    if file.exists() && fence::is_incomplete(cfg) {
         warn!(
             "the fence of the takeover is gone. Deleting {APACHE_DIR} resets nothing, because the data is in {}, and \
-             Apache ZooKeeper can now start beside it. If that was intended, delete {} to end this warning",
+             Apache ZooKeeper may now start beside it. If that was intended, delete {} to end this warning",
             own_dir(&cfg.data_dir).display(),
             file.display()
         );
