@@ -422,8 +422,9 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
         read?;
         return Err(FormatError::new(number, name, "is missing"));
     }
-    // Jepsen prints the error as plain text, which need not be valid EDN.
-    let has_error = has_error || read.is_err();
+    // Jepsen prints the error after a fourth tab as plain text, which need not be valid EDN, or any.
+    let has_error_column = rest.trim_ascii_start().split(|byte| *byte == b'\t').count() > 4;
+    let has_error = has_error || has_error_column || read.is_err();
     Ok(Some(Event {
         may_be_mismatch: !has_error,
         ..of_map(Form::Map(entries), number)?

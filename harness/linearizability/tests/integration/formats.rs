@@ -275,6 +275,8 @@ fn failed_cas_with_an_error_says_nothing_about_the_register() {
         for error in [
             "\t:connection-refused",
             " [:no-leader 3]",
+            "\t",
+            "\t; a comment in EDN",
             "\tcan't reach \"n1: (down",
         ] {
             assert!(is_valid(error), "{logger}{error}");
