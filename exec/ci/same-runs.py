@@ -115,6 +115,9 @@ def find_missing(inputs, system_file):
     """Return the Debian packages and the paths in target/ that an example names, and that are missing."""
     text = (inputs / system_file).read_text()
     paths = set(re.findall(r"target/(?:debug|release|systems)/[\w.-]*\w", text))
+    built = [path for path in sorted(paths) if not path.startswith("target/systems/")]
+    if built:
+        subprocess.run([ROOT / "ci/steps/cargo-output.sh", "link", *built], check=True)
     missing = [path for path in sorted(paths) if not (inputs / path).exists()]
     for package in " ".join(re.findall(r"# Debian packages: (.*)", text)).split():
         if not any(Path("/var/lib/dpkg/info", package + it).exists() for it in (".list", ":amd64.list")):
