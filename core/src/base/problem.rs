@@ -19,6 +19,10 @@ pub struct DuplicateProcess {
     pub rejected: IpAddr,
     /// The address at which the other process last responded.
     pub trusted: Option<IpAddr>,
+    /// That process still responds there.
+    pub is_member_reached: bool,
+    /// The rejected process leads with a copy of that process's disk.
+    pub is_leading_clone: bool,
     /// The name that was last resolved successfully during this dispute, and its addresses.
     pub answer: Option<(Arc<str>, Vec<IpAddr>)>,
 }
@@ -34,6 +38,20 @@ impl fmt::Display for DuplicateProcess {
         )?;
         if let Some(trusted) = self.trusted {
             write!(f, ": another process has responded at {trusted}")?;
+        }
+        if !self.is_member_reached {
+            // The name is not resolved again without a link, so any answer may be outdated.
+            return write!(
+                f,
+                ". This server reaches no process at the member's address now, so do not stop the rejected one. If \
+                 the member has moved there, correct its DNS record, or its server.N line here and restart this server"
+            );
+        }
+        if self.is_leading_clone {
+            write!(
+                f,
+                ". The rejected one leads with a copy of the same disk, so this server ignores both until one stops"
+            )?;
         }
         let Some((name, addresses)) = &self.answer else {
             return write!(
@@ -110,14 +128,16 @@ pub enum Problem {
     #[error(
         "the takeover waits, because servers {} have taken over no files of Apache ZooKeeper. Correct their dataDir \
          and mounts, and restart them. If one has lost its disk, first copy snapshot.* from another server's \
-         version-2 into its own. To create an empty ensemble instead, remove gamekeeper.takeover",
+         version-2 into its own. If the takeover had finished, their directory `gamekeeper` is missing \
+         instead; see docs/operating/stalled-migration.md. If it never began, removing gamekeeper.takeover creates \
+         an empty ensemble",
         id_list(.0)
     )]
     TakeoverLacksFiles(Vec<ServerId>),
     #[error(
         "the takeover needs Apache ZooKeeper's transaction log on a majority of the voters, but servers {} have \
-         none, or an outdated or incomplete one. Correct their dataLogDir and mounts, and restart them. If those \
-         are correct, see docs/operating/stalled-migration.md",
+         none, or an outdated or incomplete one. Correct their dataLogDir and mounts, and restart them. If the \
+         takeover had finished, their directory `gamekeeper` is missing instead. See docs/operating/stalled-migration.md",
         id_list(.0)
     )]
     TakeoverLacksLogs(Vec<ServerId>),
@@ -198,8 +218,8 @@ pub enum Problem {
     #[error("{0}. {DUPLICATE_REMEDY}")]
     DuplicatePeer(Box<DuplicateProcess>),
     #[error(
-        "servers {} reject this process because they reach another one with the same server id at its configured \
-         address. Their warnings give both IP addresses, and say which process to stop. {DUPLICATE_REMEDY}",
+        "servers {} reject this process because they have reached another one with the same server id at its configured \
+         address. Their warnings give both IP addresses, and say what to do. {DUPLICATE_REMEDY}",
         id_list(.0)
     )]
     Duplicate(Vec<ServerId>),

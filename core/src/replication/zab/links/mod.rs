@@ -35,7 +35,7 @@ use recheck::Recheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use trust::{Comparison, Trust};
+use trust::{Comparison, Trust, is_leading_clone};
 
 /// Maximum number of addresses that are tried for one peer.
 const ADDRESSES_MAX: usize = 4;
@@ -222,7 +222,10 @@ impl Links {
         let describe = |link: &Link| {
             let dialler = self.diallers.get(&link.peer);
             let answer = dialler.and_then(|dialler| dialler.recheck.latest());
+            let member = self.dialled_peer(link.peer);
             Some(DuplicateProcess {
+                is_member_reached: member.is_some(),
+                is_leading_clone: member.is_some_and(|(_, member)| is_leading_clone(link, member)),
                 server: link.peer,
                 rejected: link.ip()?,
                 trusted: dialler.and_then(|dialler| dialler.listed_at),
@@ -362,8 +365,12 @@ impl Links {
 
     /// Trusts the processes that have dialled in as `server`, except for known duplicates.
     fn trust_accepted(&mut self, server: ServerId) {
+        let member_ip = self
+            .diallers
+            .get(&server)
+            .and_then(|dialler| dialler.listed_at);
         for link in self.links.values_mut().filter(|link| link.peer == server) {
-            self.trust.presume(link);
+            self.trust.presume(link, member_ip);
         }
     }
 
@@ -403,7 +410,10 @@ impl Links {
         let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
         let dialler = self.diallers.get_mut(&server);
         let was_trusted = link.is_trusted();
-        link.standing = self.trust.judge(id, link, &status, dialler.is_some(), now);
+        let member_ip = dialler.as_ref().and_then(|dialler| dialler.listed_at);
+        link.standing = self
+            .trust
+            .judge(id, link, &status, dialler.is_some(), member_ip, now);
         let is_first = link.status.replace(status).is_none();
         link.last_contact = now;
         link.rejects = false;
@@ -505,6 +515,12 @@ impl Links {
     /// Resolves the names of the disputed server ids again. Called once per tick.
     pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            if let Some((id, _)) = &self.diallers[&server].link
+                && self.can_dial(server)
+            {
+                self.trust
+                    .record_response(server, self.links[id].last_contact);
+            }
             let has_rival = self.rival_links(server).next().is_some();
             let is_superseded = |(_, link): (_, &Link)| link.standing == Standing::Superseded;
             let may_have_rival = self.accepted(server).any(is_superseded);
@@ -615,13 +631,27 @@ impl Links {
 
     /// Ensures that no later dial falls back to the address of a rejected process.
     fn remember_address(&self, peer: ServerId, out: &mut Vec<ZabOutput>) {
-        if let Some((link, address)) = self.diallers[&peer].link.clone()
+        let dialler = &self.diallers[&peer];
+        if let Some((link, address)) = dialler.link.clone()
             && let Some(remote) = self.links[&link].remote
         {
+            let is_spare = |other: &&SocketAddr| {
+                let is_rejected =
+                    |(_, link): (_, &Link)| link.is_rejected() && link.ip() == Some(ip_of(other));
+                **other != remote && !self.accepted(peer).any(is_rejected)
+            };
+            let mut remotes = vec![remote];
+            if let Some(answer) = dialler
+                .recheck
+                .latest()
+                .filter(|answer| answer.name == address)
+            {
+                remotes.extend(answer.addresses.iter().filter(is_spare));
+            }
             let remember = Output::RememberAddress {
                 peer,
                 address,
-                remote,
+                remotes,
             };
             out.push(remember.into());
         }

@@ -7,14 +7,15 @@
 //! * While the id is disputed, a fresh answer decides whether that link still leads to the name
 //!   ([`Recheck`](super::recheck::Recheck)). A lookup that fails decides nothing.
 //! * Without such a link, a process that has dialled in is trusted once a dial has failed, because the
-//!   member may have moved. A known duplicate is not, and neither is a later process on its host.
+//!   member may have moved. A known duplicate is not, and neither is a later process with its data,
+//!   until the member has outlived the duplicate by `syncLimit`.
 //!
 //! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
 //! server addresses have no entry in common therefore ignore each other until each has responded at
 //! an address that the other lists.
 
 use super::link::{Link, Standing};
-use crate::base::{Addresses, EnsembleId, LinkId, Mono, ProcessId, ServerId};
+use crate::base::{Addresses, EnsembleId, LinkId, Mono, ProcessId, ReplicaId, ServerId};
 use crate::replication::zab::config::ZabConfig;
 use crate::replication::zab::messages::status::Status;
 use std::collections::{BTreeMap, VecDeque};
@@ -56,9 +57,11 @@ pub(super) struct Trust {
     /// Known duplicates: processes that used a peer's server id while another process responded at
     /// that peer's address. A duplicate is trusted again only once it responds at that address.
     duplicates: VecDeque<ProcessId>,
-    /// The addresses from which duplicates that were alive have connected, so that a restart does not
-    /// end their rejection.
-    duplicate_hosts: VecDeque<(ServerId, IpAddr)>,
+    /// The data directories of the duplicates, and when each was last seen alive. A clone that restarts,
+    /// at any address, while the member is unreachable would otherwise cast the member's vote.
+    duplicate_replicas: BTreeMap<ReplicaId, Mono>,
+    /// For how long the member must respond without a duplicate before they are forgotten, in ms.
+    outlive_ms: u64,
     /// For each server, the last time that a link was closed because the two ends had no address in
     /// common.
     unrecognised: BTreeMap<ServerId, Mono>,
@@ -75,7 +78,8 @@ impl Trust {
                 is_distinctive: true,
             },
             duplicates: VecDeque::new(),
-            duplicate_hosts: VecDeque::new(),
+            duplicate_replicas: BTreeMap::new(),
+            outlive_ms: config.sync_limit_ms(),
             unrecognised: BTreeMap::new(),
         }
     }
@@ -168,13 +172,14 @@ impl Trust {
     // --- duplicates -----------------------------------------------------------------------------
 
     /// The standing of the link `id` after `status` has arrived on it. `can_verify` is false if this
-    /// server knows no address of the peer.
+    /// server knows no address of the peer. `member_ip` is where the peer last responded to a dial.
     pub fn judge(
         &mut self,
         id: LinkId,
         link: &Link,
         status: &Status,
         can_verify: bool,
+        member_ip: Option<IpAddr>,
         now: Mono,
     ) -> Standing {
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
@@ -183,30 +188,56 @@ impl Trust {
                 Standing::Unverified
             }
             _ if id.is_dialled() => Standing::Trusted,
-            Standing::Superseded => {
-                if let Some(ip) = link.ip() {
-                    remember(&mut self.duplicate_hosts, (link.peer, ip));
+            Standing::Superseded | Standing::Duplicate => {
+                // At the member's own address, this may be a late status of its previous process.
+                if link.ip() != member_ip {
+                    self.record_duplicate(status.replica, now);
                 }
                 Standing::Duplicate
             }
-            Standing::Unverified if self.is_known_duplicate(link, status) => Standing::Superseded,
-            Standing::Unverified if !can_verify || is_overdue => Standing::Trusted,
-            standing @ (Standing::Unverified | Standing::Trusted | Standing::Duplicate) => standing,
+            Standing::Unverified if self.duplicates.contains(&status.process) => {
+                Standing::Superseded
+            }
+            Standing::Unverified if can_verify && !is_overdue => Standing::Unverified,
+            Standing::Unverified if self.may_be_duplicate(link, status, member_ip) => {
+                Standing::Superseded
+            }
+            Standing::Unverified | Standing::Trusted => Standing::Trusted,
         }
     }
 
-    /// Trusts a link's process although it has not responded at its address, unless it is a known
+    /// Trusts a link's process although it has not responded at its address, unless it may be a known
     /// duplicate.
-    pub fn presume(&self, link: &mut Link) {
+    pub fn presume(&self, link: &mut Link, member_ip: Option<IpAddr>) {
         let status = link.status.as_ref();
-        if status.is_some_and(|status| !self.is_known_duplicate(link, status)) {
+        if status.is_some_and(|status| !self.may_be_duplicate(link, status, member_ip)) {
             link.standing = Standing::Trusted;
         }
     }
 
-    fn is_known_duplicate(&self, link: &Link, status: &Status) -> bool {
-        let is_host = |ip| self.duplicate_hosts.contains(&(link.peer, ip));
-        self.duplicates.contains(&status.process) || link.ip().is_some_and(is_host)
+    fn may_be_duplicate(&self, link: &Link, status: &Status, member_ip: Option<IpAddr>) -> bool {
+        self.duplicates.contains(&status.process)
+            || self.duplicate_replicas.contains_key(&status.replica) && link.ip() != member_ip
+    }
+
+    fn record_duplicate(&mut self, replica: ReplicaId, now: Mono) {
+        self.duplicate_replicas.insert(replica, now);
+        if self.duplicate_replicas.len() > DUPLICATES_MAX {
+            let oldest = self
+                .duplicate_replicas
+                .iter()
+                .min_by_key(|(_, seen_at)| **seen_at);
+            let oldest = *oldest.expect("there are many").0;
+            self.duplicate_replicas.remove(&oldest);
+        }
+    }
+
+    /// Records that `server` has responded at its address. A member that has outlived its duplicates may
+    /// move again.
+    pub fn record_response(&mut self, server: ServerId, at: Mono) {
+        self.duplicate_replicas.retain(|replica, seen_at| {
+            replica.server != server || at < seen_at.plus_ms(self.outlive_ms)
+        });
     }
 
     /// Compares the process on an inbound `link` with the one that has responded on the dialled link
@@ -224,9 +255,6 @@ impl Trust {
         if status.process == dialled {
             link.standing = Standing::Trusted;
             self.duplicates.retain(|process| *process != dialled);
-            // Behind NAT, the member and a duplicate may connect from the same address.
-            self.duplicate_hosts
-                .retain(|(server, ip)| *server != link.peer || Some(*ip) != link.ip());
             return Comparison::Keep;
         }
         if self.is_other_ensemble(status) {
@@ -243,9 +271,17 @@ impl Trust {
         link.standing = Standing::Superseded;
         // An excluded server could have sent the process id of a member.
         if !is_excluded {
-            remember(&mut self.duplicates, status.process);
+            self.remember(status.process);
         }
         Comparison::Reject
+    }
+
+    fn remember(&mut self, duplicate: ProcessId) {
+        self.duplicates.retain(|other| *other != duplicate);
+        if self.duplicates.len() == DUPLICATES_MAX {
+            self.duplicates.pop_front();
+        }
+        self.duplicates.push_back(duplicate);
     }
 
     /// Selects the latest status of each peer, from its links and the `previous` selection. The
@@ -286,22 +322,16 @@ impl Trust {
     }
 }
 
-fn remember<T: PartialEq>(known: &mut VecDeque<T>, duplicate: T) {
-    known.retain(|other| *other != duplicate);
-    if known.len() == DUPLICATES_MAX {
-        known.pop_front();
-    }
-    known.push_back(duplicate);
-}
-
 /// True if a duplicate leads with a copy of this process's disk. Both have one vote, so the servers
 /// that trust this process must not elect a second leader with it.
 fn has_leading_clone(links: &BTreeMap<LinkId, Link>, status: &Status) -> bool {
-    links
-        .values()
-        .filter(|link| link.standing == Standing::Duplicate)
-        .filter_map(|link| link.status.as_deref())
-        .any(|clone| {
+    links.values().any(|link| is_leading_clone(link, status))
+}
+
+/// True if the process on this link is such a duplicate.
+pub(super) fn is_leading_clone(link: &Link, status: &Status) -> bool {
+    link.standing == Standing::Duplicate
+        && link.status.as_ref().is_some_and(|clone| {
             clone.replica == status.replica
                 && clone.process != status.process
                 && clone.state.is_leader()

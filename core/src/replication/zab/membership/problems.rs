@@ -47,6 +47,10 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
         return problems;
     }
     let Some(configuration) = local.configuration() else {
+        // A rejected process cannot see whether its peers have a leader, so it must not advise a recovery.
+        if links.rejecting().next().is_some() {
+            return problems;
+        }
         if role == Role::Looking && local.ensemble().is_none() {
             problems.extend(bootstrap::initial_voters(local, now).err());
         } else if role == Role::Looking {

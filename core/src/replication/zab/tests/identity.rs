@@ -15,6 +15,7 @@ const LEADER: ServerId = ServerId(3);
 const TICK_MS: u64 = 100;
 const OLD: u8 = 3;
 const NEW: u8 = 9;
+const ELSEWHERE: u8 = 8;
 
 fn address(host: u8) -> SocketAddr {
     ([10, 0, 0, host], 2888).into()
@@ -94,6 +95,32 @@ impl Follower {
         self
     }
 
+    /// Like [`Follower::with_duplicate`], for a process with a copy of the leader's disk.
+    fn with_clone(mut self) -> Follower {
+        self.new = clone_of(&self.old).into();
+        self.with_duplicate()
+    }
+
+    /// Ends all election links. Then a new process with the data of `status` connects from `host`, and
+    /// the member's address does not respond.
+    fn trusts_without_a_dial(&mut self, host: u8, status: &Status) -> bool {
+        for link in [LinkId(1), LinkId(2), self.election] {
+            self.links.down(link, self.now);
+        }
+        let restarted = Arc::new(Status {
+            process: ProcessId::new(0x9a),
+            ..clone_of(status)
+        });
+        self.connect(LinkId(3), host, restarted.clone());
+        let (redial, _) = self.take_dial().expect("it redials");
+        self.links.down(redial, self.now);
+        for _ in 0..2 {
+            self.now = self.now.plus_ms(10 * TICK_MS);
+            self.receive(LinkId(3), restarted.clone());
+        }
+        self.trusted().is_some()
+    }
+
     fn reconcile(&mut self) {
         self.links.reconcile(self.now, &mut self.out);
     }
@@ -122,9 +149,9 @@ impl Follower {
         })
     }
 
-    fn take_remembered(&mut self) -> Option<SocketAddr> {
+    fn take_remembered(&mut self) -> Option<Vec<SocketAddr>> {
         let remembered = |output: &ZabOutput| match output {
-            ZabOutput::Out(Output::RememberAddress { remote, .. }) => Some(*remote),
+            ZabOutput::Out(Output::RememberAddress { remotes, .. }) => Some(remotes.clone()),
             _ => None,
         };
         let last = self.out.iter().rev().find_map(remembered);
@@ -190,7 +217,7 @@ fn a_hanging_lookup_a_failed_one_and_an_answer_with_the_trusted_address_change_n
         assert_eq!(follower.resolve_to(hosts), []);
         assert_eq!(
             follower.take_remembered(),
-            (!hosts.is_empty()).then(|| address(OLD))
+            (!hosts.is_empty()).then(|| vec![address(OLD)])
         );
         assert_eq!(follower.out, []);
     }
@@ -218,7 +245,7 @@ fn a_fresh_answer_moves_the_election_link_and_the_next_one_ends_the_learner_link
     assert!(follower.warning().ends_with("stop the process at 10.0.0.3"));
     follower.answer_dial(NEW, follower.new.clone());
     assert_eq!(follower.trusted(), Some(follower.new.process));
-    assert_eq!(follower.take_remembered(), Some(address(NEW)));
+    assert_eq!(follower.take_remembered(), Some(vec![address(NEW)]));
     follower.receive(LinkId(1), follower.old.clone());
 
     assert_eq!(follower.resolve_to(&[OLD, NEW]), []);
@@ -229,19 +256,38 @@ fn a_fresh_answer_moves_the_election_link_and_the_next_one_ends_the_learner_link
 
 #[test]
 fn a_duplicate_stays_rejected_if_it_restarts_while_the_member_is_unreachable() {
-    let mut follower = Follower::new().with_duplicate();
-    for link in [LinkId(1), LinkId(2), follower.election] {
-        follower.links.down(link, follower.now);
+    for host in [NEW, ELSEWHERE] {
+        let mut follower = Follower::new().with_clone();
+        let status = follower.new.clone();
+        assert!(!follower.trusts_without_a_dial(host, &status));
+        assert!(follower.warning().contains("do not stop"));
     }
-    let restarted = Status {
-        process: ProcessId::new(0x9a),
-        ..(*follower.new).clone()
-    };
-    follower.connect(LinkId(3), NEW, restarted.into());
-    let (redial, _) = follower.take_dial().expect("it redials");
-    follower.links.down(redial, follower.now);
-    follower.reconcile();
-    assert_eq!(follower.trusted(), None);
+}
+
+#[test]
+fn a_member_can_move_to_the_host_of_a_former_duplicate() {
+    let mut follower = Follower::new().with_duplicate();
+    let status = follower.old.clone();
+    assert!(follower.trusts_without_a_dial(NEW, &status));
+}
+
+#[test]
+fn a_member_can_move_once_it_has_outlived_its_clone() {
+    let mut follower = Follower::new().with_clone();
+    follower.links.down(LinkId(2), follower.now);
+    follower.await_lookup();
+    follower.receive(follower.election, follower.old.clone());
+    follower.await_lookup();
+    let status = follower.old.clone();
+    assert!(follower.trusts_without_a_dial(NEW, &status));
+}
+
+#[test]
+fn a_dispute_keeps_the_other_addresses_of_the_member() {
+    let mut follower = Follower::new().with_duplicate();
+    follower.resolve_to(&[ELSEWHERE, NEW, OLD]);
+    let expected = vec![address(OLD), address(ELSEWHERE)];
+    assert_eq!(follower.take_remembered(), Some(expected));
 }
 
 #[test]
@@ -279,13 +325,12 @@ fn a_process_that_rejects_this_one_is_checked_too() {
 
 #[test]
 fn a_copy_of_the_leaders_disk_is_no_peer_while_the_original_leads() {
-    let mut follower = Follower::new();
-    follower.new = clone_of(&follower.old).into();
-    let mut follower = follower.with_duplicate();
+    let mut follower = Follower::new().with_clone();
     follower.resolve_to(&[NEW]);
     follower.answer_dial(NEW, follower.new.clone());
     follower.receive(LinkId(1), follower.old.clone());
     assert_eq!(follower.trusted(), None);
+    assert!(follower.warning().contains("ignores both"));
 
     let stepped_down = Status {
         state: PeerState::Unavailable,
