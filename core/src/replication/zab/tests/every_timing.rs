@@ -23,6 +23,8 @@ const BOUND_MS: u64 = 32_200;
 const HORIZON_MS: u64 = 300_000;
 
 const HEALTHY_MS: u64 = 1;
+/// The slowest fsync for which the guarantee's bound is checked. An epoch record takes half a tick.
+const HEALTHY_MS_MAX: u64 = 500;
 /// An epoch record takes two fsyncs, and with this one just over a quorum timeout.
 const SLOW_MS: u64 = 1_300;
 /// An epoch record takes longer than `syncLimit`, and two take longer than `initLimit`.
@@ -113,18 +115,18 @@ impl Case {
         if best.slowest_fsync_ms >= SYNC_LIMIT_MS {
             return None;
         }
-        if best.slowest_fsync_ms > HEALTHY_MS || best.is_partial {
+        if best.slowest_fsync_ms > HEALTHY_MS_MAX || best.is_partial {
             return Some(HORIZON_MS);
         }
         // A slow winner cannot know of a healthy voter that it does not reach. With three voters, its
         // learner is enough to replace it.
-        let is_slow = |id| self.voter(id).fsync_ms > HEALTHY_MS;
+        let is_slow = |id| self.voter(id).fsync_ms > HEALTHY_MS_MAX;
         if matches!(self.fault, Fault::Cut(a, b) if is_slow(a) != is_slow(b))
             && self.voters.len() > 3
         {
             return Some(2 * BOUND_MS);
         }
-        let mut healthy = self.voters.iter().filter(|v| v.fsync_ms == HEALTHY_MS);
+        let mut healthy = self.voters.iter().filter(|v| v.fsync_ms <= HEALTHY_MS_MAX);
         if healthy.all(|voter| voter.failures >= 2) {
             return Some(BOUND_MS + 2 * SYNC_LIMIT_MS);
         }
@@ -163,7 +165,7 @@ impl Case {
         cluster.paused_disks.extend(self.ids());
         for id in self.ids().filter(|id| self.fault != Fault::Down(*id)) {
             let voter = self.voter(id);
-            let has_yielded = voter.fsync_ms > HEALTHY_MS && voter.failures > 2;
+            let has_yielded = voter.fsync_ms > HEALTHY_MS_MAX && voter.failures > 2;
             let blame = if has_yielded {
                 Blame::Disk
             } else {
@@ -396,6 +398,23 @@ fn sole_candidate() {
     assert_elects_within(&case, 80_000);
 }
 
+/// The slow winner cannot see the third voter, so only its learner can end the wait.
+#[test]
+fn hidden_voter() {
+    for healthy_ms in [HEALTHY_MS, 250, 400, HEALTHY_MS_MAX] {
+        for slow_ms in [7_000, 9_000, 9_500, SLOWEST_MS] {
+            let case = Case {
+                voters: [healthy_ms, healthy_ms, slow_ms]
+                    .map(Voter::unpenalised)
+                    .into(),
+                ahead: Some(ServerId(3)),
+                fault: Fault::Cut(ServerId(1), ServerId(3)),
+            };
+            assert_elects_within(&case, BOUND_MS);
+        }
+    }
+}
+
 #[test]
 fn three_voters_elect_a_leader() {
     let grid = Grid {
@@ -410,10 +429,18 @@ fn three_voters_elect_a_leader() {
 fn three_voters_elect_a_leader_at_the_limits() {
     let grid = Grid {
         voters: 3,
-        fsyncs_ms: &[HEALTHY_MS, 700, 3_100, SLOWEST_MS, HUNG_MS],
+        fsyncs_ms: &[
+            HEALTHY_MS,
+            HEALTHY_MS_MAX,
+            700,
+            3_100,
+            SLOWEST_MS,
+            12_500,
+            HUNG_MS,
+        ],
         failures: &[0, 1, 2, 6],
     };
-    grid.search(size(2_000, 200));
+    grid.search(size(5_000, 300));
 }
 
 #[test]
