@@ -14,7 +14,7 @@ mod manifest;
 pub mod mirrored;
 
 use bytes::Bytes;
-use file_system::explain;
+use file_system::{explain, sync_together};
 use gamekeeper_io::disk::{CORRUPT_PREFIX, DiskSpace, Volume};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
@@ -277,19 +277,22 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     // A relative path cannot be resolved if the user lacks search permission on an ancestor.
     let path = fs::canonicalize(path).unwrap_or_else(|_| Path::new(".").join(path));
     let is_on_device = |dir: &&Path| fs::metadata(dir).is_ok_and(|found| found.dev() == device);
-    for dir in path.ancestors().take_while(is_on_device) {
+    let ancestors = Vec::from_iter(path.ancestors().take_while(is_on_device));
+    sync_together(&ancestors, |dir| {
         match File::open(dir).and_then(|dir| dir.sync_all()) {
             // An ancestor may be unreadable, or on a file system that cannot sync.
             Err(error)
                 if matches!(
                     error.kind(),
                     PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
-                ) => {}
+                ) =>
+            {
+                Ok(())
+            }
             // As in `file_system::sync_dir`, the error must not look like a full disk.
-            synced => synced.map_err(io::Error::other)?,
+            synced => synced.map_err(io::Error::other),
         }
-    }
-    Ok(())
+    })
 }
 
 /// Restricts access to the owner. The log contains session passwords, and earlier versions left it
@@ -500,10 +503,10 @@ impl Directory {
     }
 
     fn sync_dir(&self) -> io::Result<DiskValue> {
-        self.handle.sync_all()?;
-        if let Some((_, handle)) = self.log.get() {
-            handle.sync_all()?;
-        }
+        // The state machine takes this operation for one fsync, and for a stall if it outlasts `syncLimit`.
+        let mut handles = vec![&self.handle];
+        handles.extend(self.log.get().map(|(_, handle)| handle));
+        sync_together(&handles, |handle| handle.sync_all())?;
         if let Some(claim) = &mut self.ownership().claim {
             claim.update_stage()?;
         }

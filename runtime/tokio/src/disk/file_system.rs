@@ -4,7 +4,9 @@ use nix::errno::Errno;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::panic::resume_unwind;
 use std::path::Path;
+use std::thread;
 
 /// The errors with which a file system rejects an operation as such, whatever the state of its disk.
 const UNSUPPORTED: [Errno; 8] = [
@@ -61,10 +63,13 @@ fn try_file_operations(dir: &Path) -> io::Result<()> {
         .map_err(explain("write at an offset (pwrite)", dir))?;
     file.set_len(0)
         .map_err(explain("truncate a file (ftruncate)", dir))?;
-    file.sync_data()
-        .map_err(explain("sync a file (fdatasync)", dir))?;
-    file.sync_all()
-        .map_err(explain("sync a file (fsync)", dir))?;
+    let syncs = [
+        (File::sync_data as fn(&File) -> _, "sync a file (fdatasync)"),
+        (File::sync_all, "sync a file (fsync)"),
+    ];
+    sync_together(&syncs, |(sync, operation)| {
+        sync(&file).map_err(explain(operation, dir))
+    })?;
     fs::rename(&from, &to).map_err(explain("rename a file", dir))?;
     fs::remove_file(&to).map_err(explain("delete a file (unlink)", dir))
 }
@@ -83,6 +88,32 @@ pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
         .map_err(io::Error::other)
 }
 
+/// Runs independent syncs concurrently, so that a slow disk delays the caller by about one of them. Waits
+/// for all, and returns the error of the first that has failed.
+pub(super) fn sync_together<T: Sync>(
+    items: &[T],
+    sync: impl Fn(&T) -> io::Result<()> + Sync,
+) -> io::Result<()> {
+    let Some((first, others)) = items.split_first() else {
+        return Ok(());
+    };
+    let sync = &sync;
+    thread::scope(|scope| {
+        let spawn = |item| thread::Builder::new().spawn_scoped(scope, move || sync(item));
+        let threads = Vec::from_iter(others.iter().map(spawn));
+        let mut result = sync(first);
+        for (item, thread) in others.iter().zip(threads) {
+            let synced = match thread {
+                Ok(thread) => thread.join().unwrap_or_else(|cause| resume_unwind(cause)),
+                // A limit on threads must not stop the server.
+                Err(_) => sync(item),
+            };
+            result = result.and(synced);
+        }
+        result
+    })
+}
+
 /// The type and the mount point of the file system that holds `dir`, given a table in the format of
 /// fstab(5). A later line hides an earlier one with the same mount point.
 fn describe_mount(mounts: &str, dir: &Path) -> Option<String> {
@@ -99,6 +130,23 @@ fn describe_mount(mounts: &str, dir: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Barrier;
+
+    #[test]
+    fn syncs_overlap_and_any_failure_is_reported() {
+        for failing in 0..4 {
+            // This would never return if the syncs ran in a row.
+            let all_begun = Barrier::new(3);
+            let result = sync_together(&[0, 1, 2], |item| {
+                all_begun.wait();
+                if *item == failing {
+                    return Err(io::Error::other("failed"));
+                }
+                Ok(())
+            });
+            assert_eq!(result.is_err(), failing < 3);
+        }
+    }
 
     #[test]
     fn the_innermost_and_latest_mount_holds_a_directory() {

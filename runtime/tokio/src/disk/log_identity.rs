@@ -6,7 +6,7 @@
 //! earlier copy of either directory no longer matches the other. Neither file name begins with a
 //! dot, so that `mv *` and `cp *` include both files. Both are [`mirrored`].
 
-use super::file_system::sync_dir;
+use super::file_system::{sync_dir, sync_together};
 use super::mirrored::{self, Sections};
 use super::{files_of, is_epoch, is_log, is_state, manifest};
 use std::fs;
@@ -23,7 +23,8 @@ const ID_FILE: &str = "log-id";
 const EXPECTED_FILE: &str = "expected-log";
 
 const EXPORT_REMEDY: &str = "Otherwise this may be the last copy of the data: keep the files, and save what is left \
-    with `gamekeeper export ZOO.CFG --to DIR --accept-loss`";
+    with `gamekeeper export ZOO.CFG --to DIR --accept-loss`. If neither a snapshot nor the start of the log is left, \
+    follow docs/operating/restore.md";
 
 /// The stage of a data directory's life, which determines what missing epoch files mean.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, EnumString, IntoStaticStr)]
@@ -395,10 +396,9 @@ fn plan_renewal<'a>(
 /// Gives the log a new id, and returns it. A crash, a power loss or a failed write at any point is
 /// harmless.
 fn renew(dir: &Path, log: &Path, stage: Stage, manifest: Option<String>) -> io::Result<String> {
-    // The stage must not become durable before the epoch files from which it was derived.
-    sync_dir(dir)?;
-    // An earlier renewal may have stopped between a rename and its sync.
-    sync_dir(log)?;
+    // The stage must not become durable before the epoch files from which it was derived. And an
+    // earlier renewal may have stopped between a rename in the log's directory and its sync.
+    sync_together(&[dir, log], |dir| sync_dir(dir))?;
     let new = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
     for step in plan_renewal(dir, log, &new, stage, manifest)? {
         mirrored::write(step.dir, step.name, &step.sections)?;
