@@ -113,6 +113,9 @@ impl RunArguments {
             let page = html::page(&run, &lanes, &summary);
             fs::write(file, page).map_err(|error| Error::output_file(file, error))?;
         }
+        // No single moment has missed an expectation.
+        let verdict = &run.outcome.verdict;
+        let has_timeline = *verdict != Verdict::Valid && !verdict.is_missed_expectation();
         let text = match (self.at, self.window()) {
             (Some(time), _) => {
                 let states = interpreter.states(&RunDir::open(&self.dir)?, time)?;
@@ -134,9 +137,7 @@ impl RunArguments {
                     timeline::printable(&run.outcome.verdict.to_string())
                 )
             }
-            (None, None) if run.outcome.verdict == Verdict::Valid && !self.verbose => {
-                summary.brief()
-            }
+            (None, None) if !has_timeline && !self.verbose => summary.brief(),
             (None, None) => summary.text(),
         };
         print(&text)?;

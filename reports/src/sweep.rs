@@ -961,7 +961,9 @@ impl SweepSummary {
             .iter()
             .map(|(name, n)| format!("{name} {}.{} %", n / 10, n % 10))
             .collect();
-        writeln!(f, "coverage   {}", coverage.join(", "))?;
+        if !coverage.is_empty() {
+            writeln!(f, "coverage   {}", coverage.join(", "))?;
+        }
         // Not every system has commits, probes and a checker.
         let commits = match self.commits_median {
             0 => String::new(),

@@ -1,7 +1,7 @@
 //! What has decided the result of a scenario file's run without being in the file.
 
 use crate::checks::invariant::Invariant;
-use crate::scenario::{EPOCH_TXNS_MAX, Feature, Kind, Scenario, ScenarioFile};
+use crate::scenario::{EPOCH_TXNS_MAX, Feature, Kind, Scenario, ScenarioFile, find_fitted_tick_ms};
 use crate::setup::exemption::Exemption;
 use gamekeeper_reports::rundir::{Evaluations, Outcome};
 
@@ -17,9 +17,14 @@ const PROMISES: [Invariant; 7] = [
 ];
 
 /// These apply to occasions on which nothing was promised in the first place.
-const UNPROMISED: [Exemption; 2] = [Exemption::AfterFaults, Exemption::QueuedHandshake];
+const UNPROMISED: [Exemption; 3] = [
+    Exemption::AfterFaults,
+    Exemption::ClosedHandshake,
+    Exemption::QueuedHandshake,
+];
 
-/// The features that the seed has added to the file, and a generated limit on the length of an epoch.
+/// The features that the seed has added to the file, a generated limit on the length of an epoch, and an
+/// unusual tick of a real deployment.
 pub(crate) fn describe_generated(scenario: &Scenario, file: &ScenarioFile) -> Option<String> {
     let settings = &scenario.settings;
     let mut added = Vec::new();
@@ -31,6 +36,9 @@ pub(crate) fn describe_generated(scenario: &Scenario, file: &ScenarioFile) -> Op
         added.push(format!(
             "epoch_txns_max = {epoch_txns_max} (an election after so many transactions)"
         ));
+    }
+    if let Some(tick_ms) = find_fitted_tick_ms(scenario, file) {
+        added.push(format!("tick_ms = {tick_ms} (to fit the other settings)"));
     }
     (!added.is_empty()).then(|| added.join(", "))
 }

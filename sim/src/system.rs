@@ -6,7 +6,7 @@ use crate::checks::topic::Topic;
 use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
-use crate::scenario::{self, EventKind, Expect, Kind, Scenario, Settings, episode};
+use crate::scenario::{self, EventKind, Kind, Scenario, Settings, episode};
 use crate::supervisor::{Supervisor, worker};
 use anyhow::bail;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
@@ -201,9 +201,15 @@ impl System for Gamekeeper {
 
     fn adjust(&self, scenario: &mut Scenario, file: &ScenarioFile, problems: &mut Problems) {
         scenario::complete(scenario, file, problems);
-        // A file with `applied` was written by the simulator, whose plans may skip an action.
-        if file.has_key("operator.plan") && !file.has_key("applied") {
+        // The simulator's own plans may skip an action, or outlast the fault phase.
+        if file.is_empty() || file.is_saved(self) {
+            return;
+        }
+        if file.has_key("operator.plan") {
             scenario::check_spares(scenario, problems);
+        }
+        if file.has_key("expect") {
+            scenario::fit_fault_phase(scenario, file, problems);
         }
     }
 
@@ -221,7 +227,7 @@ impl System for Gamekeeper {
     }
 
     fn has_expectations(&self, scenario: &Scenario) -> bool {
-        scenario.settings.expect != Expect::default()
+        scenario.settings.has_expectations()
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {

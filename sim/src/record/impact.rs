@@ -3,7 +3,7 @@
 use crate::model::client_history::ClientConnections;
 use crate::scenario::{Scenario, Workload};
 use crate::setup::config::client_ip;
-use gamekeeper_checker::history::{Body, History, Op, TxnKind};
+use gamekeeper_checker::history::{Body, History, Op, Record, TxnKind};
 use gamekeeper_core::base::SessionId;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{ClientImpact, WorkloadImpact, WriteGap};
@@ -31,6 +31,8 @@ pub struct WorkloadEvents {
     /// The workload's position in the scenario.
     pub index: usize,
     pub write_gap: Option<WriteGap>,
+    /// Whether it has a gap, and has sent a write between the warm-up and the end of the faults.
+    pub has_written: bool,
     pub expiries: Vec<(SessionId, u64)>,
     pub disconnections: Vec<LostConnection>,
 }
@@ -78,8 +80,15 @@ impl Observed<'_> {
             processes.contains(&lost.process) && lost.timeout_ms > 0 && start_ns <= lost.until
         };
         let writes = self.scenario.settings.workloads[index].kind.writes();
+        let faults_ns = start_ns..=start_ns + self.scenario.phases.faults_ms * NS_PER_MS;
+        let is_own_write = |record: &Record| {
+            matches!(&record.body, Body::Invoke { op, .. } if op.is_transaction() && *op != Op::Close)
+                && faults_ns.contains(&record.time)
+                && processes.contains(&record.process)
+        };
         WorkloadEvents {
             index,
+            has_written: writes && self.history.records.iter().any(is_own_write),
             write_gap: writes.then(|| self.write_gap(&processes, addresses, start_ns)),
             expiries: self.expired.iter().copied().filter(is_harm).collect(),
             disconnections: self.lost.iter().copied().filter(is_disconnection).collect(),
@@ -224,7 +233,7 @@ pub fn summarise(events: &[WorkloadEvents], workloads: &[Workload]) -> Option<Cl
 mod tests {
     use super::*;
     use crate::scenario::generate_settings;
-    use gamekeeper_checker::history::{ErrorCode, Record, Reply, SessionEvent};
+    use gamekeeper_checker::history::{ErrorCode, Reply, SessionEvent};
     use gamekeeper_workload::WorkloadKind;
 
     const WARMUP_MS: u64 = 100;
@@ -337,7 +346,7 @@ mod tests {
 
         fn gaps(&self) -> Vec<Option<WriteGap>> {
             let impact = self.impact();
-            impact.workloads.iter().map(|it| it.write_gap).collect()
+            Vec::from_iter(impact.workloads.iter().map(|entry| entry.write_gap))
         }
     }
 
@@ -385,7 +394,7 @@ mod tests {
         run.expired = Vec::from_iter([1, 2, 4, 99].map(|id| (SessionId(id), ns(5_000))));
         run.expired.push((SessionId(3), ns(WARMUP_MS - 1)));
         let impact = run.impact();
-        let counts = impact.workloads.iter().map(|it| it.expiries_ns.len());
+        let counts = impact.workloads.iter().map(|entry| entry.expiries_ns.len());
         assert_eq!(Vec::from_iter(counts), [1, 0, 1]);
         assert_eq!(impact.totals.expired_sessions, 2);
     }
@@ -398,7 +407,7 @@ mod tests {
         run.lose(0, 1_100, 0);
         run.lose(3, 2_000, 4_000);
         let impact = run.impact();
-        let counts = impact.workloads.iter().map(|it| it.disconnections);
+        let counts = impact.workloads.iter().map(|entry| entry.disconnections);
         assert_eq!(Vec::from_iter(counts), [1, 0, 1]);
         assert_eq!(impact.totals.disconnections, 2);
     }

@@ -83,6 +83,11 @@ impl Tally {
         }
     }
 
+    /// The kind of an action that the operator has skipped, with the reason.
+    pub fn first_skipped_action(&self) -> Option<&str> {
+        self.skipped_actions.keys().next().map(String::as_str)
+    }
+
     pub fn add_to(&self, outcome: &mut Outcome, model: &ClusterModel) {
         outcome.commits = model.ensembles().commits();
         outcome.elections = model.ensembles().elections();

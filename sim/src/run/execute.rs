@@ -167,13 +167,16 @@ fn add_impact(builder: &WorldBuilder, history: &History, outcome: &mut Outcome) 
     let settings = &builder.scenario.settings;
     let connection_waits = builder.recorder.connection_waits();
     let finished_ns = builder.recorder.finished_ns();
+    // No tick has reported these, because the ticks end with a storage incident.
+    let lost_since_tick = builder.recorder.take_lost_connections();
     builder.stream.feed(|pipeline, end_ns| {
+        let lost = [&pipeline.tally().lost[..], &lost_since_tick].concat();
         let observed = Observed {
             scenario: &builder.scenario,
             history,
             connection_waits: &connection_waits,
             finished_ns: &finished_ns,
-            lost: &pipeline.tally().lost,
+            lost: &lost,
             expired: &pipeline.model().sessions().expired,
             end_ns,
         };
@@ -184,6 +187,7 @@ fn add_impact(builder: &WorldBuilder, history: &History, outcome: &mut Outcome) 
                 impact: outcome.clients.as_ref(),
                 events: &events,
                 elections: &pipeline.tally().elections,
+                skipped_action: pipeline.tally().first_skipped_action(),
             };
             outcome.verdict = judge(settings, &figures);
         }

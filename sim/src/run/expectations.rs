@@ -3,9 +3,7 @@
 use crate::record::impact::WorkloadEvents;
 use crate::scenario::Settings;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{
-    ClientImpact, EXPECTATION, Evidence, Source, Symptom, Verdict, seconds,
-};
+use gamekeeper_reports::rundir::{ClientImpact, EXPECTATION, Evidence, Symptom, Verdict, seconds};
 use gamekeeper_workload::WorkloadKind::{Logins, ReadOnly, Slow};
 
 /// How many events a verdict lists for one expectation.
@@ -17,6 +15,7 @@ pub(super) struct Figures<'a> {
     pub events: &'a [WorkloadEvents],
     /// The leaders that were established after the warm-up.
     pub elections: &'a [Evidence],
+    pub skipped_action: Option<&'a str>,
 }
 
 /// An expectation that the run has missed.
@@ -31,6 +30,12 @@ struct Miss {
 pub(super) fn judge(settings: &Settings, figures: &Figures<'_>) -> Verdict {
     let misses = find_misses(settings, figures);
     if misses.is_empty() {
+        if let Some(action) = figures.skipped_action
+            && settings.has_expectations()
+        {
+            let why = format!("`expect` is about a plan of which the run has skipped {action}");
+            return Verdict::Vacuous { why };
+        }
         return find_unjudged(settings, figures)
             .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() });
     }
@@ -124,29 +129,28 @@ fn describe_expiries(events: &WorkloadEvents) -> impl Iterator<Item = Evidence> 
 
 fn describe_disconnections(events: &WorkloadEvents) -> impl Iterator<Item = Evidence> {
     events.disconnections.iter().map(|lost| {
-        let source = Source::Client {
-            process: lost.process,
-            record: None,
-        };
         let how = if lost.is_timeout() {
             "timed out on"
         } else {
             "lost its connection to"
         };
-        let what = format!(
-            "of workloads[{}] {how} server {}",
-            events.index, lost.server
-        );
-        Evidence::at(lost.until, source, what)
+        let at = seconds(lost.until);
+        format!(
+            "at {at} process {} of workloads[{}] {how} server {}",
+            lost.process, events.index, lost.server
+        )
+        .into()
     })
 }
 
 /// Why an expectation that was not missed has not been met either.
 fn find_unjudged(settings: &Settings, figures: &Figures<'_>) -> Option<&'static str> {
     let expect = settings.expect;
-    let has_gap = figures.impact.and_then(ClientImpact::longest_gap).is_some();
-    if expect.write_gap_ms_max.is_some() && !has_gap {
-        return Some("`expect.write_gap_ms_max` needs a workload that writes, such as `register`");
+    let has_writer = figures.events.iter().any(|events| events.has_written);
+    if expect.write_gap_ms_max.is_some() && !has_writer {
+        return Some(
+            "`expect.write_gap_ms_max` needs a workload that writes during the faults, such as `register`",
+        );
     }
     if expect.expired_sessions_max.is_none() && expect.disconnections_max.is_none() {
         return None;

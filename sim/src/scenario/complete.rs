@@ -33,7 +33,7 @@ pub(crate) fn complete(scenario: &mut Scenario, file: &ScenarioFile, problems: &
     if file.has_key("expect") && problems.is_empty() {
         use_real_defaults(scenario, file);
         fill_in(scenario, file, problems);
-        use_one_session_timeout(scenario, file);
+        use_one_session_timeout(scenario, file, problems);
     } else {
         fill_in(scenario, file, problems);
     }

@@ -40,6 +40,7 @@ pub(crate) use complete::complete;
 #[cfg(test)]
 pub(crate) use complete::generate_settings;
 pub(crate) use constraints::check_constraints;
+pub(crate) use expect::{find_fitted_tick_ms, fit_fault_phase};
 pub(crate) use limits::{EPOCH_TXNS_MAX, check};
 pub(crate) use operator_plan::check_spares;
 pub(crate) use sample::{VOTERS_MIN, params, sample};

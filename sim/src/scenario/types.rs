@@ -1,6 +1,7 @@
 //! The settings of the service and of its clients.
 
 use super::feature::Feature;
+use super::limits::EPOCH_TXNS_MAX;
 use super::operator::Operator;
 use gamekeeper_core::base::limits::LINK_QUANTUM_BYTES;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
@@ -95,6 +96,10 @@ pub struct Timing {
 }
 
 impl Settings {
+    pub fn has_expectations(&self) -> bool {
+        self.expect != Expect::default()
+    }
+
     pub fn has(&self, feature: Feature) -> bool {
         self.profile.contains(&feature)
     }
@@ -125,8 +130,11 @@ impl fmt::Display for Settings {
         let t = &self.timing;
         let s = &self.sizes;
         writeln!(f, "kind       {}", self.kind)?;
-        if !self.profile.is_empty() {
-            let features = Vec::from_iter(self.profile.iter().map(Feature::to_string));
+        let mut features = Vec::from_iter(self.profile.iter().map(Feature::to_string));
+        if s.epoch_txns_max < EPOCH_TXNS_MAX {
+            features.push(format!("epoch_txns_max = {}", s.epoch_txns_max));
+        }
+        if !features.is_empty() {
             writeln!(f, "profile    {}", features.join(", "))?;
         }
         writeln!(

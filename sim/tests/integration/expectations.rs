@@ -84,6 +84,53 @@ fn a_gap_without_a_writer_is_vacuous() {
 }
 
 #[test]
+fn a_run_that_has_not_asked_the_question_is_vacuous() {
+    let common =
+        "plan = []\ncluster = { voters = 3, observers = 0 }\nexpect.write_gap_ms_max = 9000";
+    let writer = "workloads = [{ kind = 'register', clients = 1 }]";
+    let sleeper = "workloads = [{ kind = 'register', think_ms_min = 9000, think_ms_max = 9000 }]";
+    let upgrade = "operator.plan = [{ at_ms = 0, action = { kind = 'upgrade', count = 3 } }]";
+    let late =
+        "operator.plan = [{ at_ms = 5000, action = { kind = 'transfer', target = 'follower 1' } }]";
+    for (workloads, actions, why) in [
+        (sleeper, "", "writes during the faults"),
+        (writer, upgrade, "it changes nothing"),
+        (writer, late, "has ended first"),
+    ] {
+        let phases = "phases = { warmup_ms = 3000, faults_ms = 2000 }";
+        let verdict = run(&[common, phases, workloads, actions].join("\n")).verdict;
+        assert_eq!(verdict.name(), "vacuous");
+        assert!(verdict.to_string().contains(why), "{verdict}");
+    }
+}
+
+#[test]
+fn disconnections_count_during_a_storage_incident() {
+    let outcome = run(r#"
+        plan = []
+        profile = ["unmounted-logs"]
+        phases.faults_ms = 1000
+        cluster = { voters = 3, observers = 0 }
+        workloads = [{ kind = "register" }]
+        expect.disconnections_max = 0
+    "#);
+    print_miss(&outcome);
+}
+
+#[test]
+fn the_defaults_fit_what_the_file_sets() {
+    let text = r#"
+        plan = []
+        timing.session_timeout_ms = 60000
+        operator.plan = [{ at_ms = 900000, action = { kind = "move-all" } }]
+        expect.elections_max = 1
+    "#;
+    let scenario = resolve(text).unwrap();
+    assert_eq!(scenario.settings.timing.tick_ms, 3000);
+    assert!(scenario.phases.faults_ms > 900_000);
+}
+
+#[test]
 fn a_saved_scenario_keeps_its_expectations() {
     let scenario = resolve(EXAMPLE).unwrap();
     assert_eq!(resolve(&scenario.to_toml()), Ok(scenario));
@@ -101,6 +148,14 @@ fn settings_without_an_effect_are_rejected() {
         (
             "operator.plan = [{ at_ms = 0, action = { kind = 'add', count = 2 } }]",
             "set `cluster.spares` to 2",
+        ),
+        (
+            "expect = {}\ntiming = { tick_ms = 2000, session_timeout_ms = 60000 }",
+            "at most 40000",
+        ),
+        (
+            "expect = {}\nphases.faults_ms = 5\nplan = [{ at_ms = 0, for_ms = 6, fault = { kind = 'kill-all' } }]",
+            "outlasts `phases.faults_ms`",
         ),
     ] {
         let error = resolve(&format!("{cluster}\n{text}")).unwrap_err();

@@ -200,7 +200,7 @@ impl DiskControl {
             Self::trace(env, self.host, format_args!("stuck {stuck}"));
             if stuck {
                 self.log(env, TraceKind::DiskFault, "the disk hangs");
-            } else {
+            } else if directory.stuck_since_ns.is_some() {
                 self.log(env, TraceKind::Adjust, "the disk responds again");
             }
             match (directory.stuck_since_ns, stuck) {
