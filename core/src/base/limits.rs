@@ -121,8 +121,8 @@ impl Limits {
         }
     }
 
-    /// Resets the two limits that no setting or memory budget changes, and that only a simulator
-    /// tightens: [`Limits::epoch_txns`] and [`Limits::transfer_chunks`].
+    /// Resets the two limits that only a simulator tightens, and that can prevent progress instead of
+    /// slowing it: [`Limits::epoch_txns`] and [`Limits::transfer_chunks`].
     pub(crate) fn lift_artificial(&mut self) {
         self.epoch_txns = EPOCH_TXNS_MAX;
         self.transfer_chunks = 1;

@@ -7,9 +7,8 @@ use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::{Event, Offender, SessionId};
 use gamekeeper_core::server::Output;
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_workload::LostConnection;
 use std::net::SocketAddr;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 /// A reason that the server has logged.
 struct Logged {
@@ -28,14 +27,15 @@ pub struct Closes {
 }
 
 impl Closes {
-    /// The last reason that the server logged for this connection or, without one, for leaving its role.
-    pub fn reason(&self, lost: &LostConnection) -> Option<&'static str> {
+    /// The last reason that the server logged while a connection was open, for its session or, without
+    /// one, for leaving its role.
+    pub fn reason(&self, session: SessionId, open_ns: RangeInclusive<u64>) -> Option<&'static str> {
         let during = |session: Option<SessionId>| {
-            self.logged.iter().rfind(|logged| {
-                logged.session == session && (lost.connected..=lost.until).contains(&logged.at_ns)
-            })
+            self.logged
+                .iter()
+                .rfind(|logged| logged.session == session && open_ns.contains(&logged.at_ns))
         };
-        let logged = during(Some(SessionId(lost.session))).or_else(|| during(None))?;
+        let logged = during(Some(session)).or_else(|| during(None))?;
         Some(logged.text)
     }
 

@@ -300,10 +300,12 @@ impl ClusterModel {
 
     /// True once the limits that exist only in the simulator must end, because they could prevent the
     /// progress that the conductor now awaits. They outlast every recovery, because a server must be able
-    /// to repair its files however short the epochs are.
+    /// to repair its files however short the epochs are. Only a member is ever repaired.
     pub fn must_lift_limits(&self) -> bool {
         let is_recovering = |server: &ServerModel| {
-            server.role().is_some() && server.process.reported.applied.is_none()
+            self.deployment.desired.contains(server.id)
+                && server.role().is_some()
+                && server.process.reported.applied.is_none()
         };
         self.has_plan_ended && !self.servers.iter().any(is_recovering)
     }

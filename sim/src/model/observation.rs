@@ -251,6 +251,7 @@ pub enum Fact<'a> {
     /// The wait for the election of a restored copy has ended.
     CopyAwaited {
         has_leader: bool,
+        deadline: &'a Deadline,
         statuses: &'a [Evidence],
     },
     /// The last leader that a server of another deployment has chosen at a member's old address.

@@ -12,7 +12,7 @@ use super::servers::ServerModel;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{ConnId, Epoch, Event, ServerId, SessionId};
-use gamekeeper_core::proto::{OpCode, Password, xid};
+use gamekeeper_core::proto::{ConnectRequest, OpCode, Password, xid};
 use gamekeeper_core::server::Input;
 use gamekeeper_core::service::forwarding::ForwardedRequest;
 use gamekeeper_core::txn::Txn;
@@ -111,7 +111,7 @@ impl Sessions {
         let grant = |conn| process.connections.grant(conn);
         match seen.fact {
             Fact::Request { conn, frame, .. } => match &frame.connect {
-                Some(connect) => self.touch(now_ns, connect.session),
+                Some(connect) => self.connect(now_ns, connect, process),
                 None => self.receive(now_ns, conn, grant(conn)?.session, frame),
             },
             Fact::Input(Input::ClientReads { conn } | Input::ClientScheduled { conn, .. }) => {
@@ -183,6 +183,17 @@ impl Sessions {
             session
                 .heartbeats
                 .retain(|(at, _)| availability.is_prompt(*at));
+        }
+    }
+
+    /// Records a connect request. A leader honours its timeout before that is committed.
+    fn connect(&mut self, now_ns: u64, request: &ConnectRequest, process: &Process) {
+        if let Some(session) = self.open.get_mut(&request.session) {
+            let limits = &process.config().service.timeouts;
+            let timeout_ms =
+                i64::from(request.timeout_ms).clamp(limits.min_ms.into(), limits.max_ms.into());
+            session.timeout_ns_max = session.timeout_ns_max.max(timeout_ms as u64 * NS_PER_MS);
+            session.active_ns = now_ns;
         }
     }
 

@@ -200,6 +200,10 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if keeps_chunks && !is_set("sizes.transfer_chunks") {
         scenario.settings.sizes.transfer_chunks = 1;
     }
+    if !is_set("clock.drift_ppm_max") {
+        let spare_ppm = DRIFT_PPM_MAX.saturating_sub(peak_drift_ppm(&scenario.plan).div_ceil(2));
+        scenario.clock.drift_ppm_max = scenario.clock.drift_ppm_max.min(spare_ppm);
+    }
     adjust_memory(scenario, is_set);
     let sizes = &mut scenario.settings.sizes;
     if !is_set("sizes.link_backlog_bytes_max") {
@@ -258,18 +262,9 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let phases = &mut scenario.phases;
     if !is_set("phases.recovery_ms") {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
-        // Allow time for each client to finish its pause and its current step. A client waits up to
-        // four session timeouts for each response.
-        let think_ms = scenario
-            .settings
-            .workloads
-            .iter()
-            .map(|w| w.think_ms_max)
-            .max();
-        let finish_ms = timing
-            .session_timeout_ms
-            .saturating_mul(8)
-            .saturating_add(think_ms.unwrap_or(0));
+        // Allow time for each client to finish its current step. A client waits up to four session
+        // timeouts for each response.
+        let finish_ms = timing.session_timeout_ms.saturating_mul(8);
         phases.recovery_ms = phases
             .recovery_ms
             .max(elections_ms)
@@ -474,6 +469,19 @@ fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
 mod tests {
     use super::*;
     use gamekeeper_runner::plan::{Target, Trigger};
+
+    #[test]
+    fn generated_clocks_leave_room_for_the_drift_faults_of_a_file() {
+        let mut scenario = crate::scenario::generate_settings(1);
+        let fault = Fault::Drift {
+            target: Target::Leader,
+            ppm: 2_000,
+        };
+        scenario.plan = vec![PlannedFault::new(0, 10, fault)];
+        scenario.clock.drift_ppm_max = DRIFT_PPM_MAX;
+        adjust(&mut scenario, &|_| false);
+        assert_eq!(scenario.clock.drift_ppm_max, 4_000);
+    }
 
     #[test]
     fn only_overlapping_drift_faults_add_up() {

@@ -88,9 +88,11 @@ impl TimeBounds {
     }
 
     /// Like [`TimeBounds::timing_exemption`], for checks that only demand progress. They are exempt only
-    /// if one election and one commit may need longer than an election is allowed to take.
+    /// if one election and one commit may need longer than an election is allowed to take, or if a round trip
+    /// exceeds that of the guarantee for slow networks.
     pub fn progress_exemption(&self) -> ExemptionSet {
-        let is_too_slow = self.failover_ns > self.election_ns;
+        let is_too_slow = self.failover_ns > self.election_ns
+            || self.delays.round_trip_ms * NS_PER_MS > self.slow_round_trip_ns;
         Exemption::TimingConditions.when(!self.meets_conditions && is_too_slow)
     }
 }

@@ -19,11 +19,13 @@ impl Check for CopyElects {
     fn observe(&mut self, seen: &Observation<'_>, _: &ClusterModel, findings: &mut Findings) {
         if let Fact::CopyAwaited {
             has_leader,
+            deadline,
             statuses,
         } = seen.fact
         {
             findings.require(Invariant::CopyElects, has_leader, || {
-                [&["the restored copy elected no leader".into()], statuses].concat()
+                let what = "the restored copy elected no leader".into();
+                [&[what, deadline.explain()], statuses].concat()
             });
         }
     }
@@ -33,11 +35,14 @@ impl Check for CopyElects {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::setup::deadline::Deadline;
 
     #[test]
     fn copy_must_have_a_leader_after_the_wait() {
+        let deadline = Deadline::after("the start", 0);
         let awaited = |has_leader| Fact::CopyAwaited {
             has_leader,
+            deadline: &deadline,
             statuses: &[],
         };
         let mut script = Script::checking(Invariant::CopyElects);

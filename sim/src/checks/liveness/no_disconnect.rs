@@ -9,12 +9,13 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
+use crate::model::servers::ServerModel;
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_reports::rundir::{Evidence, Source};
 use gamekeeper_workload::LostConnection;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 #[derive(Default)]
 struct NoDisconnect;
@@ -93,13 +94,22 @@ pub fn excuse_close(
 
 /// Quotes why the server says that it closed the connection. `None` if the client has timed out.
 pub fn quote_reason(lost: &LostConnection, model: &ClusterModel) -> Option<Evidence> {
-    let server = lost.server;
-    let closes = &model.server(ServerId(server as u16)).closes;
-    let text = match closes.reason(lost) {
-        Some(reason) => format!("server {server} logged `{reason}`"),
-        None => format!("server {server} logged no reason"),
-    };
-    (!lost.is_timeout()).then(|| text.into())
+    let server = model.server(ServerId(lost.server as u16));
+    let open_ns = lost.connected..=lost.until;
+    (!lost.is_timeout()).then(|| quote_close(server, SessionId(lost.session), open_ns))
+}
+
+/// Quotes why the server says that it closed the connection that a session had during this interval.
+pub fn quote_close(
+    server: &ServerModel,
+    session: SessionId,
+    open_ns: RangeInclusive<u64>,
+) -> Evidence {
+    let id = server.id;
+    match server.closes.reason(session, open_ns) {
+        Some(reason) => format!("server {id} logged `{reason}`").into(),
+        None => format!("server {id} logged no reason").into(),
+    }
 }
 
 fn describe_lost(lost: &LostConnection, model: &ClusterModel) -> Vec<Evidence> {

@@ -4,7 +4,7 @@
 //!
 //! The client reports the pings, so a server cannot excuse itself by not reading them.
 
-use super::no_disconnect::excuse_close;
+use super::no_disconnect::{excuse_close, quote_close};
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
@@ -57,8 +57,10 @@ impl Check for SlowClientKept {
                 exemptions,
                 closed_ns.is_none(),
                 || {
+                    let open_ns = pinging.connected..=seen.at_ns;
+                    let reason = quote_close(model.server(server), pinging.session, open_ns);
                     with_cluster_state(
-                        vec![model.source(server, at_ns).cite(what())],
+                        vec![model.source(server, at_ns).cite(what()), reason],
                         model,
                         &tick.outstanding,
                     )

@@ -265,6 +265,8 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use gamekeeper_core::base::{Event, Mono};
+    use gamekeeper_core::jute::Record;
+    use gamekeeper_core::proto::ConnectRequest;
     use gamekeeper_core::proto::ErrorCode;
     use gamekeeper_core::replication::zab::message::Message;
     use gamekeeper_core::server::Input;
@@ -364,6 +366,26 @@ mod tests {
         }
         script.assert_holds(Invariant::TimelyExpiry);
         script.run_s(60);
+        script.assert_violates(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn a_reattachment_at_the_leader_raises_the_timeout_before_it_is_committed() {
+        let mut script = Script::checking(Invariant::TimelyExpiry);
+        script.elect(1, 1, &[2, 3]);
+        script.run_s(600);
+        script.open_session(1, SESSION, 4_000);
+        let request = ConnectRequest {
+            session: SESSION,
+            timeout_ms: 30_000,
+            ..ConnectRequest::default()
+        };
+        let conn = script.accept(1);
+        let input = script.read(1, conn, request.to_bytes());
+        script.step(1, input, &[]);
+        script.run_s(31);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(30);
         script.assert_violates(Invariant::TimelyExpiry);
     }
 

@@ -8,29 +8,69 @@ use crate::checks::invariant::Invariant;
 use crate::model::causes::Cause;
 use crate::model::client_history::ClientConnection;
 use crate::model::cluster::ClusterModel;
-use crate::model::observation::{FactKind, Observation};
+use crate::model::observation::{Fact, FactKind, Observation};
 use crate::setup::exemption::Exemption;
+use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use gamekeeper_workload::WorkloadKind;
+use std::ops::Range;
 
 /// The longest time for which a `swarm` client stops reading.
 const READ_PAUSE_MS_MAX: u64 = 100;
 
 #[derive(Default)]
-struct ConnectedAfterExpiry;
+struct ConnectedAfterExpiry {
+    backlogs: Vec<PausedBacklog>,
+}
+
+/// Frames that a server had released, but its socket had not accepted yet, when the server was paused.
+struct PausedBacklog {
+    server: ServerId,
+    session: SessionId,
+    /// The pause. It is empty until the server resumes.
+    during_ns: Range<u64>,
+}
 
 inventory::submit!(Registration::new::<ConnectedAfterExpiry>(
     &[Invariant::ConnectedAfterExpiry],
     Lifetime::Run,
-    &[FactKind::History]
+    &[FactKind::Paused, FactKind::History]
 ));
 
 impl Check for ConnectedAfterExpiry {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
-        if let Some(run) = &ClientView::of(seen, model) {
+        if let Fact::Paused(is_paused) = seen.fact {
+            self.record_pause(seen, model, is_paused);
+        } else if let Some(run) = &ClientView::of(seen, model) {
             for connection in &run.connections.all {
-                check_notice(run, connection, findings);
+                check_notice(run, connection, &self.backlogs, findings);
+            }
+        }
+    }
+}
+
+impl ConnectedAfterExpiry {
+    fn record_pause(&mut self, seen: &Observation<'_>, model: &ClusterModel, is_paused: bool) {
+        let server = seen.server();
+        if !is_paused {
+            for backlog in &mut self.backlogs {
+                if backlog.server == server && backlog.during_ns.is_empty() {
+                    backlog.during_ns.end = seen.at_ns;
+                }
+            }
+            return;
+        }
+        let process = model.process(seen);
+        for (conn, grant) in process.connections.served() {
+            let socket = process.client_sockets.of(*conn);
+            let has_unsent = socket.is_some_and(|socket| socket.output.unsent_bytes > 0);
+            if has_unsent && !process.connections[*conn].is_gated {
+                self.backlogs.push(PausedBacklog {
+                    server,
+                    session: grant.session,
+                    during_ns: seen.at_ns..seen.at_ns,
+                });
             }
         }
     }
@@ -39,7 +79,12 @@ impl Check for ConnectedAfterExpiry {
 /// A client considers itself connected for two thirds of its timeout
 /// after each frame. The check ignores an earlier close, because the server could have frozen
 /// instead. It thus finds the wrong frame without waiting for that coincidence.
-fn check_notice(run: &ClientView<'_>, connection: &ClientConnection, findings: &mut Findings) {
+fn check_notice(
+    run: &ClientView<'_>,
+    connection: &ClientConnection,
+    backlogs: &[PausedBacklog],
+    findings: &mut Findings,
+) {
     let Some(expired_ns) = run.expired_ns(connection) else {
         return;
     };
@@ -51,8 +96,14 @@ fn check_notice(run: &ClientView<'_>, connection: &ClientConnection, findings: &
             && cause.start_ns <= received_ns
             && received_ns <= cause.end_ns + transit_ns
     };
-    let exemptions =
-        run.rollback | Exemption::DelayedFrame.when(run.causes.iter().any(may_have_delayed));
+    // A pause alone excuses nothing, because a server must check the lease when it resumes.
+    let may_have_held = |backlog: &PausedBacklog| {
+        backlog.server.0 == connection.server
+            && backlog.session.0 == connection.session
+            && (backlog.during_ns.start..=backlog.during_ns.end + transit_ns).contains(&received_ns)
+    };
+    let is_delayed = run.causes.iter().any(may_have_delayed) || backlogs.iter().any(may_have_held);
+    let exemptions = run.rollback | Exemption::DelayedFrame.when(is_delayed);
     let what = || {
         format!(
             "a frame from server {} let the client of session {:#x} consider itself connected \
@@ -113,6 +164,20 @@ mod tests {
             .expire(119)
             .end()
             .assert_violates(Invariant::ConnectedAfterExpiry);
+    }
+
+    #[test]
+    fn a_pause_excuses_only_the_frames_that_were_released_before_it() {
+        let paused = |has_unsent| {
+            Episode::new(Invariant::ConnectedAfterExpiry, &[])
+                .write(89)
+                .pause_server(90..100, has_unsent)
+                .respond(100)
+                .expire(119)
+                .end()
+        };
+        paused(true).assert_exempt(Invariant::ConnectedAfterExpiry, Exemption::DelayedFrame);
+        paused(false).assert_violates(Invariant::ConnectedAfterExpiry);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! * `LatencyRecovers`: not long, once the ensemble has settled after a fault.
 //! * `LeaderOutlastsDisk`: not long, while a quorum commits without the leader's slow or hung disk.
+//!   It is measured at the server, so that a client's upload and download do not count.
 
 use super::client_view::ClientView;
 use crate::checks::check::{Check, Lifetime, Registration};
@@ -9,8 +10,9 @@ use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::causes::{Cause, CauseKind};
 use crate::model::cluster::ClusterModel;
-use crate::model::observation::{FactKind, Observation};
+use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::client_records::cite;
+use crate::scenario::Kind;
 use crate::setup::deadline::Deadline;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use crate::setup::time_bounds::request_deadline;
@@ -25,18 +27,31 @@ use std::ops::Range;
 const LAG_BYTES_PER_WRITE: u64 = 128;
 
 #[derive(Default)]
-struct Latency;
+struct Latency {
+    /// From when each request was due until its server queued the response, by session and xid.
+    handled_ns: BTreeMap<(i64, i32), Range<u64>>,
+}
 
 inventory::submit!(Registration::new::<Latency>(
     &[Invariant::LatencyRecovers, Invariant::LeaderOutlastsDisk],
     Lifetime::Run,
-    &[FactKind::History]
+    &[FactKind::Response, FactKind::History]
 ));
 
 impl Check for Latency {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
-        if let Some(run) = &ClientView::of_episode(seen, model) {
-            check_latency(run, findings);
+        if let Fact::Response { conn, .. } = seen.fact {
+            if model.scenario().settings.kind == Kind::Episode
+                && let connections = &model.process(seen).connections
+                && let Some(request) = connections.answered(conn)
+                && let Some(grant) = connections.grant(conn)
+            {
+                let handled_ns = request.due_since_ns..seen.at_ns;
+                self.handled_ns
+                    .insert((grant.session.0, request.xid), handled_ns);
+            }
+        } else if let Some(run) = &ClientView::of_episode(seen, model) {
+            check_latency(run, &self.handled_ns, findings);
         }
     }
 }
@@ -44,20 +59,26 @@ impl Check for Latency {
 /// The wait for one response.
 struct Wait {
     ns: Range<u64>,
+    /// The server's part of it, if the server has responded.
+    handled_ns: Option<Range<u64>>,
     /// The time that the client needs to notice a dead connection.
     notice_ms: u64,
     exemptions: ExemptionSet,
 }
 
 /// Checks the wait for each request. That of a pipelined one begins at the previous response.
-fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
+fn check_latency(
+    run: &ClientView<'_>,
+    handled_ns: &BTreeMap<(i64, i32), Range<u64>>,
+    findings: &mut Findings,
+) {
     let mut requests = BTreeMap::new();
     let mut responded_ns = BTreeMap::new();
     let mut timeouts_ms = BTreeMap::new();
     for (index, record) in run.history.records.iter().enumerate() {
         let xid = match record.body {
-            Body::Invoke { xid, .. } => {
-                requests.insert((record.process, xid), index);
+            Body::Invoke { session, xid, .. } => {
+                requests.insert((record.process, xid), (index, session));
                 continue;
             }
             Body::Session(SessionEvent::Connected { timeout_ms, .. }) => {
@@ -70,7 +91,7 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
         let previous_ns = responded_ns
             .insert(record.process, record.time)
             .unwrap_or(0);
-        let Some(request) = requests.remove(&(record.process, xid)) else {
+        let Some((request, session)) = requests.remove(&(record.process, xid)) else {
             continue;
         };
         let since_ns = previous_ns.max(run.history.records[request].time);
@@ -102,6 +123,9 @@ fn check_latency(run: &ClientView<'_>, findings: &mut Findings) {
         });
         let wait = Wait {
             ns: wait_ns,
+            handled_ns: handled_ns
+                .get(&(session, xid))
+                .map(|ns| ns.start..ns.end.min(run.end_ns)),
             notice_ms,
             exemptions: run.rollback | lag,
         };
@@ -160,17 +184,28 @@ fn check_disk_wait(
         .saturating_sub(run.delays.commit_ms() * NS_PER_MS);
     let sync_limit_ns = settings.timing.sync_limit * settings.timing.tick_ms * NS_PER_MS;
     let step_down_ns = behind_ns + sync_limit_ns * 99 / 100;
-    let deadline = Deadline::after("the request", wait.ns.start)
+    let (start, wait_ns) = match &wait.handled_ns {
+        Some(ns) => (
+            Deadline::after("the request's turn at its server", ns.start),
+            ns,
+        ),
+        // The request may never have arrived, so only the client's wait is known.
+        None => {
+            let start = Deadline::after("the request", wait.ns.start)
+                .plus_ms("the client's transfers", run.delays.client_transfer_ms);
+            (start, &wait.ns)
+        }
+    };
+    let deadline = start
         .or_after("the fault", cause.start_ns)
         .plus_ms(
             "its response and one before it",
             2 * run.delays.response_ms(),
         )
-        .plus_ms("a lease renewal", run.delays.renewal_ms())
-        .plus_ms("the client's transfers", run.delays.client_transfer_ms);
+        .plus_ms("a lease renewal", run.delays.renewal_ms());
     let due_ns = deadline.due_ns();
-    let bound_ns = due_ns - wait.ns.start.max(cause.start_ns);
-    if target != Target::Leader || wait.ns.end <= cause.start_ns || cause.end_ns <= wait.ns.start {
+    let bound_ns = due_ns - wait_ns.start.max(cause.start_ns);
+    if target != Target::Leader || wait_ns.end <= cause.start_ns || cause.end_ns <= wait_ns.start {
         return;
     }
     let undue = Exemption::TooFewVoters.when(cause.voters.len() < 3)
@@ -207,7 +242,7 @@ fn check_disk_wait(
     findings.require_unless(
         Invariant::LeaderOutlastsDisk,
         exemptions,
-        wait.ns.end <= due_ns,
+        wait_ns.end <= due_ns,
         || records(what(), deadline),
     );
 }
@@ -271,6 +306,19 @@ mod tests {
             .respond(103)
             .end()
             .assert_violates(Invariant::LeaderOutlastsDisk);
+    }
+
+    #[test]
+    fn only_the_time_at_the_server_counts_against_the_leaders_disk() {
+        let handled = |during_s| {
+            Episode::new(Invariant::LeaderOutlastsDisk, &[hang_leader_disk(100..150)])
+                .write(101)
+                .handle(during_s)
+                .respond(109)
+                .end()
+        };
+        handled(104..105).assert_holds(Invariant::LeaderOutlastsDisk);
+        handled(104..106).assert_violates(Invariant::LeaderOutlastsDisk);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! The fixture for the tests of promises: an episode with one client.
 
 use crate::checks::invariant::Invariant;
-use crate::checks::testing::{SESSION, Script};
+use crate::checks::testing::{SESSION, Script, reply, z};
 use crate::model::observation::Fact;
 use crate::scenario::{Kind, Scenario};
 use crate::setup::config::client_ip;
 use gamekeeper_checker::history::{Body, History, Op, Record, Reply, SessionEvent};
+use gamekeeper_core::proto::{ErrorCode, Request};
 use gamekeeper_io::time::NS_PER_MS;
 pub use gamekeeper_runner::nemesis::Injected;
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, Target};
@@ -90,6 +91,32 @@ impl Episode {
                 result: Ok(Reply::Done),
             },
         )
+    }
+
+    /// Lets the server receive the write, and queue its response.
+    pub fn handle(mut self, during_s: Range<u64>) -> Episode {
+        self.advance_to(during_s.start);
+        let conn = self.script.connect(1, SESSION, TIMEOUT_MS as i32);
+        let request = Request::get_data("/a", false);
+        self.script.request(1, conn, 1, &request, &[]);
+        self.advance_to(during_s.end);
+        self.script
+            .emit(1, &[reply(conn, 1, z(1, 1), ErrorCode::NoNode)]);
+        self
+    }
+
+    /// Pauses the server, which may have a response that its socket has not accepted.
+    pub fn pause_server(mut self, during_s: Range<u64>, has_unsent: bool) -> Episode {
+        self.advance_to(during_s.start);
+        if has_unsent {
+            let conn = self.script.connect(1, SESSION, TIMEOUT_MS as i32);
+            self.script
+                .emit(1, &[reply(conn, 1, z(1, 1), ErrorCode::NoNode)]);
+        }
+        self.script.report_of(1, Fact::Paused(true));
+        self.advance_to(during_s.end);
+        self.script.report_of(1, Fact::Paused(false));
+        self
     }
 
     pub fn time_out(self, at_s: u64) -> Episode {

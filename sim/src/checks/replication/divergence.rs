@@ -8,9 +8,11 @@ use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::messages::ServiceMessage;
 use crate::model::observation::{Comparison, Fact, FactKind, Observation};
+use crate::setup::deadline::Deadline;
 use gamekeeper_core::base::Event;
 use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::service::forwarding::DigestMessage;
+use gamekeeper_io::time::NS_PER_MS;
 
 #[derive(Default)]
 struct MismatchReports;
@@ -58,9 +60,13 @@ fn check_comparison(seen: &Observation<'_>, comparison: &Comparison<'_>, finding
     if !own.has_data_of(comparison.leaders) {
         let is_reported = own.reports_mismatch && comparison.has_logged_mismatch;
         findings.require(Invariant::DivergenceIsReported, is_reported, || {
-            seen.cite(format!(
+            let what = format!(
                 "{both} have different data, but no mismatch is reported after {waited_ms} ms"
-            ))
+            );
+            let since_ns = seen.at_ns.saturating_sub(waited_ms * NS_PER_MS);
+            let deadline = Deadline::after("the start of the wait for a report", since_ns)
+                .plus_ms("the guarantee's bound", waited_ms);
+            vec![seen.cite(what), deadline.explain()]
         });
     } else if seen.server() != leader || own.reports_mismatch {
         findings.require(Invariant::NoFalseMismatch, !own.reports_mismatch, || {

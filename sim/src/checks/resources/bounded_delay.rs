@@ -15,7 +15,7 @@ use crate::setup::cpu_cost::request_cpu_ns;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::{ConnId, Mono};
 use gamekeeper_core::server::{Input, Output};
-use gamekeeper_reports::rundir::seconds;
+use gamekeeper_reports::rundir::{Evidence, seconds};
 use std::collections::{BTreeMap, VecDeque};
 
 const DELAY_NS_MAX: u64 = 100_000_000;
@@ -85,11 +85,12 @@ impl Check for BoundedDelay {
                         exemptions,
                         is_bounded,
                         || {
-                            seen.cite(format!(
+                            let what = format!(
                                 "spent {} of CPU time on other clients while the next request of \
                                  {conn:?} waited",
                                 seconds(delay_ns)
-                            ))
+                            );
+                            vec![seen.cite(what), self.explain_bound()]
                         },
                     );
                 }
@@ -136,6 +137,17 @@ impl BoundedDelay {
 
     fn delay_ns_max(&self) -> u64 {
         DELAY_NS_MAX.max(self.clients.len() as u64 * TIME_SLICE_NS_MAX)
+    }
+
+    fn explain_bound(&self) -> Evidence {
+        format!(
+            "the deadline was {} of CPU time after the request was ready: {} for each of {} clients, and at least {}",
+            seconds(self.delay_ns_max()),
+            seconds(TIME_SLICE_NS_MAX),
+            self.clients.len(),
+            seconds(DELAY_NS_MAX)
+        )
+        .into()
     }
 
     fn begin(&mut self, now: Mono, done_ns: u64) {

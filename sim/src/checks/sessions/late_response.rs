@@ -16,6 +16,7 @@ use crate::checks::topic::Topic;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::scenario::session_margin_ms;
+use crate::setup::deadline::Deadline;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{ConnId, Mono, SessionId};
@@ -126,11 +127,19 @@ impl Check for LateResponse {
             };
             let exemptions = Exemption::ReadOnlyMode.when(grant.is_read_only);
             findings.require_unless(Invariant::LateResponse, exemptions, may_leave, || {
-                seen.cite(format!(
+                let what = format!(
                     "{act} session {:#x}, whose timeout is {timeout_ms} ms, although no \
                      leader has {lack} it for {age_ms} ms",
                     grant.session.0
-                ))
+                );
+                let since_ns = seen.at_ns.saturating_sub(age_ms * NS_PER_MS);
+                let deadline = Deadline::after("the last renewal", since_ns)
+                    .plus_ms("a third of the timeout", timeout_ms / 3)
+                    .plus_ms(
+                        "the margin, less what the fastest clock gains",
+                        margin_ms.saturating_sub(early_ms),
+                    );
+                vec![seen.cite(what), deadline.explain()]
             });
         }
     }

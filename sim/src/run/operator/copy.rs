@@ -13,6 +13,7 @@ use crate::model::servers::ServerModel;
 use crate::run::hosts::{Machine, WorldBuilder};
 use crate::run::stream::Stream;
 use crate::setup::config::name_lag_ms_max;
+use crate::setup::deadline::Deadline;
 use crate::setup::deployment::Deployment;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_world::HostId;
@@ -93,7 +94,7 @@ impl RestoredCopy {
     }
 
     /// Returns true once the copy has a leader or the wait has timed out, and then reports which.
-    pub fn poll_election(&self, has_timed_out: bool) -> bool {
+    pub fn poll_election(&self, deadline: &Deadline, has_timed_out: bool) -> bool {
         self.report_contacts();
         let model = self.stream.model();
         let has_leader = model.servers().leader().is_some();
@@ -101,6 +102,7 @@ impl RestoredCopy {
             let statuses = &Vec::from_iter(model.servers().iter().map(ServerModel::status));
             self.original.stream.report(Fact::CopyAwaited {
                 has_leader,
+                deadline,
                 statuses,
             });
         }

@@ -17,6 +17,7 @@ use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
 use crate::scenario::{Action, PlannedAction, election_ms_max};
 use crate::setup::config::name_lag_ms_max;
+use crate::setup::deadline::Deadline;
 use crate::setup::deployment::{Deployment, Line, Replacement, Roster, ServerFile};
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use crate::setup::reconfig::Change;
@@ -210,6 +211,14 @@ impl Operator {
 
     /// Drops the actions that have not begun, and injects no more faults.
     pub fn end_plan(&mut self) {
+        // A generated plan is longer than its run on purpose.
+        if self.builder.scenario.settings.has_expectations() {
+            for planned in &self.plan {
+                let kind = planned.action.kind();
+                let reason = "`phases.faults_ms` has ended first";
+                self.report(Fact::Skipped { kind, reason });
+            }
+        }
         self.plan.clear();
         self.are_faults_over = true;
         // A rollout ends with its current server, because the time for recovery covers only one.
@@ -289,7 +298,10 @@ impl Operator {
         let kind = planned.action.kind();
         match self.expand(&planned, controls.nemesis) {
             Ok(steps) => {
-                if !steps.is_empty() {
+                if steps.is_empty() {
+                    let reason = "it changes nothing";
+                    self.report(Fact::Skipped { kind, reason });
+                } else {
                     let mode = if self.model().deployment().settings.reconfig_enabled {
                         "reconfig"
                     } else {
@@ -512,10 +524,15 @@ impl Operator {
                 return false;
             }
             Step::AwaitCopy => {
+                let deadline = Deadline::after(
+                    "the copy's start, or the end of a DNS outage",
+                    self.since_ns,
+                )
+                .plus_ms("three elections", self.wait_ms(step).unwrap_or(0));
                 return self
                     .copy
                     .as_ref()
-                    .is_none_or(|copy| copy.poll_election(is_over));
+                    .is_none_or(|copy| copy.poll_election(&deadline, is_over));
             }
             Step::AwaitTransfer(transfer) => {
                 return transfer.poll(&self.builder, nemesis) || is_over;

@@ -272,7 +272,7 @@ impl Trial {
         };
         let bytes = encode(&attack);
         for connection in &mut connections[1..attackers] {
-            let write = connection.write.write_all(&bytes);
+            let write = race(connection.write.write_all(&bytes), actor.stop.wait());
             let written = limit.run(actor.spec.timeout_ms.into(), write).await;
             if written.is_none() || !actor.should_continue() {
                 return Ok(());

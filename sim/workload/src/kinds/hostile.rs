@@ -219,7 +219,7 @@ async fn visit<R: Runtime>(
             for _ in 0..UNREAD {
                 connection.append_request(actor, &large, &[], &mut bytes);
             }
-            let write = connection.write.write_all(&bytes);
+            let write = race(connection.write.write_all(&bytes), actor.stop.wait());
             // It does not matter whether the server accepts all the bytes.
             limit.run(actor.spec.timeout_ms.into(), write).await;
         }

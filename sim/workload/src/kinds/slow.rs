@@ -162,12 +162,8 @@ async fn open_neighbour<R: Runtime>(
         let mut bytes = read(path).repeat(actor.spec.pipeline as usize);
         bytes.extend(long.repeat((actor.spec.neighbour_bytes as usize).div_ceil(long.len())));
         // The server may have no memory for all the bytes.
-        limit
-            .run(
-                u64::from(actor.spec.timeout_ms) / 3,
-                connection.write.write_all(&bytes),
-            )
-            .await;
+        let write = race(connection.write.write_all(&bytes), actor.stop.wait());
+        limit.run(u64::from(actor.spec.timeout_ms) / 3, write).await;
     }
     Ok(neighbour)
 }
