@@ -32,9 +32,11 @@ COPY --chmod=755 packaging/entrypoint.sh /docker-entrypoint.sh
 COPY --chmod=755 packaging/entrypoint.sh /usr/local/bin/zkServer.sh
 COPY --chmod=755 packaging/entrypoint.sh /usr/local/bin/zkCli.sh
 # The directories are writable by group 0, as OpenShift requires. Health checks also call the
-# scripts by their path in a ZooKeeper release, or relative to the working directory.
+# scripts by their path in a ZooKeeper release, or relative to the working directory, which only root
+# may therefore change.
 RUN groupadd --gid 1000 zookeeper && useradd --uid 1000 --gid 1000 --no-create-home zookeeper \
-  && install -d -o zookeeper -g 0 -m 775 /conf /data /datalog /logs /var/lib/gamekeeper /opt/gamekeeper \
+  && install -d -o zookeeper -g 0 -m 775 /conf /data /datalog /logs /var/lib/gamekeeper \
+  && install -d /opt/gamekeeper \
   && ln -s /usr/local/bin /opt/gamekeeper/bin \
   && bash -ec 'for home in /apache-zookeeper-3.{8,9}.{0..7}-bin; do ln -s /opt/gamekeeper $home; done'
 ENV ZOO_CONF_DIR=/conf ZOOCFGDIR=/conf ZOO_DATA_DIR=/data ZOO_DATA_LOG_DIR=/datalog ZOO_LOG_DIR=/logs \

@@ -64,17 +64,24 @@ each_setting() {
 }
 unless_default() { [ "$2" = "$3" ] || setting "$1" "$2"; }
 
-# PATH: prints the ordinary user who owns a symbolic link on the way to it, and can therefore redirect it.
-find_link_owner() { namei -o "$1" 2> /dev/null | sed -nE 's/^ +l +(\S+).*/\1/p' | grep -vxm 1 root || :; }
+# DIRECTORY: makes it the working directory, which no later change of its path affects. Fails if a link has led
+# there that an ordinary user may have planted.
+enter() {
+  local path
+  path=$(realpath -ms "$1")
+  cd -P "$path" 2> /dev/null && [[ $(pwd -P) == "$path" || -z $(find_user_on_route "$path") ]]
+}
+
+# PATH: prints the first ordinary user who owns a directory or a link on the way to it.
+find_user_on_route() { namei -o "$1" 2> /dev/null | sed -nE '$d; s/^ +[dl] +(\S+).*/\1/p' | grep -vxm 1 root || :; }
 
 # DIRECTORY COMMAND…: runs a command that changes something in the directory. Root does so as the user
 # who may have planted a link there, or on the way to it.
 as_owner() {
   local user nearest=$1
   until [ -e "$nearest" ]; do nearest=$(dirname "$nearest"); done
-  user=$(find_link_owner "$1")
-  [[ -n $user || -O $nearest ]] || user=$(stat -Lc %u "$nearest")
-  if [[ $EUID == 0 && -n $user ]]; then
+  user=$(enter "$nearest" && stat -c %u .) || user=$(find_user_on_route "$(realpath -ms "$nearest")")
+  if [[ $EUID == 0 && ${user:-0} != 0 ]]; then
     setpriv --reuid "$user" --regid 65534 --clear-groups "${@:2}"
   else
     "${@:2}"
@@ -308,25 +315,30 @@ parse_server_arguments() {
 }
 
 # DIRECTORY: true unless an ordinary user has put something there, or on the way to it, that root could follow.
-is_unused() {
-  [ -z "$(find_link_owner "$1")$(find -H "$1" -mindepth 1 ! -user 0 ! \( -type f -name myid \) -print -quit)" ]
-}
+is_unused() (
+  enter "$1" && [ -z "$(find . -mindepth 1 ! -user 0 ! \( -type f -name myid -o -type d -empty \) -print -quit)" ]
+)
 
-# Gives root the image's volumes, unless another user has used them.
+# Gives root the image's volumes, unless another user has used one of them.
 keep_root() {
-  local dir
+  local dir volumes=()
   dir=$(configured dataDir)
-  if [[ $data -ef $dir ]] && is_unused "$data"; then chown 0 "$data"; fi
-  [[ -e $dir && ! -O $dir || -e $dir/gamekeeper && ! -O $dir/gamekeeper ]] && return
-  if [[ $log -ef $(configured dataLogDir) ]] && is_unused "$log"; then chown 0 "$log"; fi
+  if [[ $data -ef $dir ]]; then volumes+=("$data"); elif [[ -e $dir && ! -O $dir ]]; then return; fi
+  [[ ! -e $dir/gamekeeper || -O $dir/gamekeeper ]] || return 0
+  [[ ! $log -ef $(configured dataLogDir) ]] || volumes+=("$log")
+  for dir in "${volumes[@]}"; do is_unused "$dir" || return 0; done
+  for dir in "${volumes[@]}"; do
+    (if enter "$dir" && [ ! -O . ]; then chown 0 . && chmod go-w .; fi)
+    is_unused "$dir" || fail "another user has just changed $dir: stop the other processes that use it"
+  done
 }
 
-# DIRECTORY: creates it, and gives it to the image's user. A link of that user could lead to any directory of root.
-give_to_zookeeper() {
-  [ -z "$(find_link_owner "$1")" ] || return 0
-  mkdir -p "$1"
-  [ -z "$(find -H "$1" ! -user zookeeper -print -quit)" ] || chown -hR zookeeper "$(realpath "$1")"
-}
+# DIRECTORY: creates it, and gives it to the image's user, unless a link of a user leads there.
+give_to_zookeeper() (
+  make_directory "$1"
+  enter "$1" || return 0
+  [ -z "$(find . ! -user zookeeper -print -quit)" ] || chown -hR zookeeper .
+)
 
 server() {
   parse_server_arguments "$@"
@@ -368,7 +380,9 @@ shell() {
   done
   # Without its file, the client would connect in plaintext.
   [[ -r $file && ! -d $file ]] || fail "$file is not a file that user $EUID can read: correct -client-configuration"
-  exec zkcli --client-configuration <(properties {CLIENT_,}JVMFLAGS; cat "$file") "${options[@]}" "$@"
+  # The operator's scripts run in a shell of their own. A byte order mark would become a part of a key.
+  exec zkcli --client-configuration \
+    <( (properties {CLIENT_,}JVMFLAGS); LC_ALL=C sed '1s/^\xef\xbb\xbf//' < "$file") "${options[@]}" "$@"
 }
 
 locate

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::iter;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use tracing::warn;
@@ -379,7 +380,12 @@ fn copy_sectors(from: &mut (impl Read + Seek), to: &mut (impl Write + Seek)) -> 
 /// Reads up to `length` bytes from the start of a file. Returns nothing if they are unreadable.
 fn read_start(path: &Path, length: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
+    // Root may call this, and must not wait for a pipe that the directory's owner has put there.
+    let opened = File::options()
+        .read(true)
+        .custom_flags(nix::libc::O_NONBLOCK)
+        .open(path);
+    let read = opened.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
     read.map_or_else(|_| Vec::new(), |_| bytes)
 }
 

@@ -1,7 +1,7 @@
 //! Converts this server's data into a snapshot of Apache ZooKeeper.
 
 use super::copy::{StoreDirs, TempDir};
-use super::owner::{find_foreign_link, is_inside, roots};
+use super::owner::{become_owner_of, find_foreign_link, is_inside, roots};
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
 use anyhow::bail;
@@ -42,6 +42,7 @@ pub async fn export(
     if is_redirected || is_inside(cfg, to) {
         become_owner(cfg)?;
     }
+    become_owner_of(cfg, &[to])?;
     if let Some(link) = find_foreign_link(to) {
         bail!(
             "{} is a symbolic link of another user, who could redirect the export: choose a path without it with --to",

@@ -170,17 +170,10 @@ pub async fn import(
             occupied.join("; ")
         );
     }
-    // The owner of `dataDir` could otherwise link a source in it to data that only root may read.
-    let is_replaceable = |source: &Path| {
-        let dirs = [apache_dir(source), own_dir(source)];
-        owner::is_inside(cfg, source)
-            && (owner::find_foreign_link(source).is_some()
-                || dirs
-                    .iter()
-                    .any(|dir| dir.exists() && owner::is_controlled_by_other(dir)))
-    };
-    if is_replaceable(from) || is_replaceable(from_logs) {
-        become_owner(cfg)?;
+    // The owner of `dataDir` could otherwise link a source to data that only root may read.
+    for source in [from, from_logs] {
+        let apache = source.join(APACHE_DIR);
+        owner::become_owner_of(cfg, &[&apache, &own_dir(source), source])?;
     }
     let Imported {
         mut database,

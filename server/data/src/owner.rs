@@ -44,6 +44,12 @@ impl Owned {
         }
     }
 
+    /// Switches the process to the owner.
+    fn assume(&self) -> anyhow::Result<()> {
+        let failed = |error| at(&self.path, format!("cannot switch to its owner: {error}"));
+        switch_to(self).map_err(failed)
+    }
+
     fn is_foreign(&self) -> bool {
         !self.user.is_root() && self.user != Uid::effective()
     }
@@ -56,8 +62,29 @@ impl Owned {
 /// # Errors
 /// If those have different ordinary owners, or the switch fails.
 pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
-    if !Uid::effective().is_root() {
+    find_owner(cfg)?.as_ref().map_or(Ok(()), Owned::assume)
+}
+
+/// Like [`become_owner`], but only if that user decides what root would find at the first of the
+/// `candidates` that exists, or else at the last. A directory that only root can use then stays usable.
+pub fn become_owner_of(cfg: &ZooCfg, candidates: &[&Path]) -> anyhow::Result<()> {
+    let Some(owner) = find_owner(cfg)? else {
         return Ok(());
+    };
+    let routes = Vec::from_iter(candidates.iter().map(|path| Route::of(path)));
+    let used = routes.iter().find(|route| route.exists).or(routes.last());
+    let links = routes.iter().flat_map(|route| &route.links);
+    let mut decisive = links.chain(used.and_then(|route| route.nearest.as_ref()));
+    if decisive.any(|found| found.user == owner.user) {
+        owner.assume()?;
+    }
+    Ok(())
+}
+
+/// Returns `None` unless the process runs as root, and the directories have an ordinary owner.
+fn find_owner(cfg: &ZooCfg) -> anyhow::Result<Option<Owned>> {
+    if !Uid::effective().is_root() {
+        return Ok(None);
     }
     let mut owned = Vec::new();
     for root in roots(cfg) {
@@ -68,7 +95,7 @@ pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
     }
     owned.retain(|found| !found.user.is_root());
     let Some(first) = owned.first() else {
-        return Ok(());
+        return Ok(None);
     };
     // Either user could lend the other's rights to a link.
     if let Some(other) = owned.iter().find(|other| other.user != first.user) {
@@ -81,8 +108,7 @@ pub fn become_owner(cfg: &ZooCfg) -> anyhow::Result<()> {
             other.user
         );
     }
-    let failed = |error| at(&first.path, format!("cannot switch to its owner: {error}"));
-    switch_to(first).map_err(failed)
+    Ok(owned.into_iter().next())
 }
 
 /// True if `path` leads to `dataDir` or `dataLogDir`, or passes through one of them. It need not exist.
@@ -120,6 +146,7 @@ struct Route {
     links: Vec<Owned>,
     /// The directory itself or, if it is missing, the ancestor in which it would be created.
     nearest: Option<Owned>,
+    exists: bool,
 }
 
 impl Route {
@@ -132,7 +159,11 @@ impl Route {
         };
         let mut dir: Option<File> = None;
         let mut dir_path = PathBuf::new();
-        while let Some(name) = rest.iter().next().map(PathBuf::from) {
+        loop {
+            let Some(name) = rest.iter().next().map(PathBuf::from) else {
+                route.exists = true;
+                break;
+            };
             rest = rest.iter().skip(1).collect();
             let parent = dir.as_ref().map_or(AT_FDCWD, File::as_fd);
             let Ok(entry) = openat(parent, &name, OPEN_ENTRY, Mode::empty()).map(File::from) else {
