@@ -35,7 +35,7 @@ use recheck::Recheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use trust::{Comparison, Trust, is_leading_clone};
+use trust::{Comparison, Listed, Trust, is_leading_clone};
 
 /// Maximum number of addresses that are tried for one peer.
 const ADDRESSES_MAX: usize = 4;
@@ -59,12 +59,10 @@ struct Dialler {
     /// The last process that responded at one of the addresses. A peer that has not yet verified
     /// this server by dialling it may close every link from this server, so the value is kept after
     /// the link has closed.
-    listed: Option<ProcessId>,
+    listed: Option<Listed>,
     /// True if the process that last responded at a configured address belongs to an ensemble, and
     /// every dial since has returned a status.
     has_data: bool,
-    /// The address at which `listed` responded.
-    listed_at: Option<IpAddr>,
     /// An election link to the addresses of a fresh answer that lacks the address of `link`. It
     /// replaces `link` once a peer responds, so a wrong record ends no link that works.
     challenger: Option<(LinkId, Arc<str>)>,
@@ -228,7 +226,7 @@ impl Links {
                 is_leading_clone: member.is_some_and(|(_, member)| is_leading_clone(link, member)),
                 server: link.peer,
                 rejected: link.ip()?,
-                trusted: dialler.and_then(|dialler| dialler.listed_at),
+                trusted: dialler.and_then(|dialler| dialler.listed?.ip),
                 answer: answer.map(|answer| {
                     // Name servers rotate their answers, which must not look like a new problem.
                     let ips: BTreeSet<IpAddr> = answer.addresses.iter().map(ip_of).collect();
@@ -365,12 +363,12 @@ impl Links {
 
     /// Trusts the processes that have dialled in as `server`, except for known duplicates.
     fn trust_accepted(&mut self, server: ServerId) {
-        let member_ip = self
+        let listed = self
             .diallers
             .get(&server)
-            .and_then(|dialler| dialler.listed_at);
+            .and_then(|dialler| dialler.listed);
         for link in self.links.values_mut().filter(|link| link.peer == server) {
-            self.trust.presume(link, member_ip);
+            self.trust.presume(link, listed);
         }
     }
 
@@ -403,6 +401,7 @@ impl Links {
         let link = self.links.get_mut(&id).expect("the link is open");
         let server = link.peer;
         let process = status.process;
+        let replica = status.replica;
         let has_data = status.ensemble.is_some();
         // Keep the link open if the sender is the sole voter of another ensemble. Such a server
         // stops serving when it sees that this ensemble lists it as a member, but it may resume
@@ -410,18 +409,23 @@ impl Links {
         let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
         let dialler = self.diallers.get_mut(&server);
         let was_trusted = link.is_trusted();
-        let member_ip = dialler.as_ref().and_then(|dialler| dialler.listed_at);
+        let listed = dialler.as_ref().and_then(|dialler| dialler.listed);
         link.standing = self
             .trust
-            .judge(id, link, &status, dialler.is_some(), member_ip, now);
+            .judge(id, link, &status, dialler.is_some(), listed, now);
         let is_first = link.status.replace(status).is_none();
         link.last_contact = now;
         link.rejects = false;
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
-            dialler.listed = Some(process);
-            if std::mem::replace(&mut dialler.listed_at, link.ip()) != link.ip() {
-                dialler.recheck.forget_answer_without(link.ip());
+            let ip = link.ip();
+            dialler.listed = Some(Listed {
+                process,
+                replica,
+                ip,
+            });
+            if listed.and_then(|before| before.ip) != ip {
+                dialler.recheck.forget_answer_without(ip);
             }
             let dialled = dialler
                 .link
@@ -501,7 +505,7 @@ impl Links {
         let listed = self
             .diallers
             .get(&server)
-            .and_then(|dialler| dialler.listed);
+            .and_then(|dialler| Some(dialler.listed?.process));
         let is_rival = move |link: &Link| match link.kind {
             LinkKind::Election => link.standing == Standing::Duplicate,
             LinkKind::Learner => link.learner_peer.zip(listed).is_some_and(|(a, b)| a != b),
@@ -515,12 +519,6 @@ impl Links {
     /// Resolves the names of the disputed server ids again. Called once per tick.
     pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
-            if let Some((id, _)) = &self.diallers[&server].link
-                && self.can_dial(server)
-            {
-                self.trust
-                    .record_response(server, self.links[id].last_contact);
-            }
             let has_rival = self.rival_links(server).next().is_some();
             let is_superseded = |(_, link): (_, &Link)| link.standing == Standing::Superseded;
             let may_have_rival = self.accepted(server).any(is_superseded);
@@ -620,7 +618,10 @@ impl Links {
         let server = self.links[&id].peer;
         let dialler = self.diallers.get_mut(&server).expect("it has a challenger");
         let former = std::mem::replace(&mut dialler.link, dialler.challenger.take());
-        if dialler.listed != Some(process) {
+        if dialler
+            .listed
+            .is_none_or(|listed| listed.process != process)
+        {
             dialler.recheck.record_change();
         }
         if let Some((former, _)) = former {
@@ -660,7 +661,7 @@ impl Links {
     // --- verifying and dialling -------------------------------------------------------------------
 
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        let listed = |server| self.diallers.get(&server)?.listed;
+        let listed = |server| Some(self.diallers.get(&server)?.listed?.process);
         for link in self.trust.foreign_links(&self.links, listed) {
             self.trust.record_unrecognised(self.links[&link].peer, now);
             self.close(link, now, out);
@@ -799,7 +800,6 @@ impl Links {
                 last_inbound: None,
                 listed: None,
                 has_data: false,
-                listed_at: None,
                 challenger: None,
                 recheck: Recheck::default(),
                 learner_failures: 0,

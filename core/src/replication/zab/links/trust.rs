@@ -7,8 +7,8 @@
 //! * While the id is disputed, a fresh answer decides whether that link still leads to the name
 //!   ([`Recheck`](super::recheck::Recheck)). A lookup that fails decides nothing.
 //! * Without such a link, a process that has dialled in is trusted once a dial has failed, because the
-//!   member may have moved. A known duplicate is not, and neither is a later process with its data,
-//!   until the member has outlived the duplicate by `syncLimit`.
+//!   member may have moved. A known duplicate is not, and neither is any process with the data of a
+//!   member that has been cloned.
 //!
 //! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
 //! server addresses have no entry in common therefore ignore each other until each has responded at
@@ -37,6 +37,14 @@ pub struct OwnEnsemble {
     pub is_distinctive: bool,
 }
 
+/// The process that last responded at one of a peer's addresses.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listed {
+    pub process: ProcessId,
+    pub replica: ReplicaId,
+    pub ip: Option<IpAddr>,
+}
+
 /// What follows from comparing an inbound process with the one that this server has dialled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Comparison {
@@ -57,11 +65,9 @@ pub(super) struct Trust {
     /// Known duplicates: processes that used a peer's server id while another process responded at
     /// that peer's address. A duplicate is trusted again only once it responds at that address.
     duplicates: VecDeque<ProcessId>,
-    /// The data directories of the duplicates, and when each was last seen alive. A clone that restarts,
-    /// at any address, while the member is unreachable would otherwise cast the member's vote.
-    duplicate_replicas: BTreeMap<ReplicaId, Mono>,
-    /// For how long the member must respond without a duplicate before they are forgotten, in ms.
-    outlive_ms: u64,
+    /// The members of which a clone has been seen alive. A clone that restarts, at any address, while the
+    /// member is unreachable would otherwise cast the member's vote.
+    cloned: VecDeque<ReplicaId>,
     /// For each server, the last time that a link was closed because the two ends had no address in
     /// common.
     unrecognised: BTreeMap<ServerId, Mono>,
@@ -78,8 +84,7 @@ impl Trust {
                 is_distinctive: true,
             },
             duplicates: VecDeque::new(),
-            duplicate_replicas: BTreeMap::new(),
-            outlive_ms: config.sync_limit_ms(),
+            cloned: VecDeque::new(),
             unrecognised: BTreeMap::new(),
         }
     }
@@ -172,14 +177,14 @@ impl Trust {
     // --- duplicates -----------------------------------------------------------------------------
 
     /// The standing of the link `id` after `status` has arrived on it. `can_verify` is false if this
-    /// server knows no address of the peer. `member_ip` is where the peer last responded to a dial.
+    /// server knows no address of the peer.
     pub fn judge(
         &mut self,
         id: LinkId,
         link: &Link,
         status: &Status,
         can_verify: bool,
-        member_ip: Option<IpAddr>,
+        listed: Option<Listed>,
         now: Mono,
     ) -> Standing {
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
@@ -190,8 +195,10 @@ impl Trust {
             _ if id.is_dialled() => Standing::Trusted,
             Standing::Superseded | Standing::Duplicate => {
                 // At the member's own address, this may be a late status of its previous process.
-                if link.ip() != member_ip {
-                    self.record_duplicate(status.replica, now);
+                if listed.is_some_and(|member| {
+                    member.replica == status.replica && member.ip != link.ip()
+                }) {
+                    remember(&mut self.cloned, status.replica);
                 }
                 Standing::Duplicate
             }
@@ -199,7 +206,7 @@ impl Trust {
                 Standing::Superseded
             }
             Standing::Unverified if can_verify && !is_overdue => Standing::Unverified,
-            Standing::Unverified if self.may_be_duplicate(link, status, member_ip) => {
+            Standing::Unverified if self.may_be_duplicate(link, status, listed) => {
                 Standing::Superseded
             }
             Standing::Unverified | Standing::Trusted => Standing::Trusted,
@@ -208,36 +215,17 @@ impl Trust {
 
     /// Trusts a link's process although it has not responded at its address, unless it may be a known
     /// duplicate.
-    pub fn presume(&self, link: &mut Link, member_ip: Option<IpAddr>) {
+    pub fn presume(&self, link: &mut Link, listed: Option<Listed>) {
         let status = link.status.as_ref();
-        if status.is_some_and(|status| !self.may_be_duplicate(link, status, member_ip)) {
+        if status.is_some_and(|status| !self.may_be_duplicate(link, status, listed)) {
             link.standing = Standing::Trusted;
         }
     }
 
-    fn may_be_duplicate(&self, link: &Link, status: &Status, member_ip: Option<IpAddr>) -> bool {
+    fn may_be_duplicate(&self, link: &Link, status: &Status, listed: Option<Listed>) -> bool {
+        let is_elsewhere = listed.is_none_or(|member| member.ip != link.ip());
         self.duplicates.contains(&status.process)
-            || self.duplicate_replicas.contains_key(&status.replica) && link.ip() != member_ip
-    }
-
-    fn record_duplicate(&mut self, replica: ReplicaId, now: Mono) {
-        self.duplicate_replicas.insert(replica, now);
-        if self.duplicate_replicas.len() > DUPLICATES_MAX {
-            let oldest = self
-                .duplicate_replicas
-                .iter()
-                .min_by_key(|(_, seen_at)| **seen_at);
-            let oldest = *oldest.expect("there are many").0;
-            self.duplicate_replicas.remove(&oldest);
-        }
-    }
-
-    /// Records that `server` has responded at its address. A member that has outlived its duplicates may
-    /// move again.
-    pub fn record_response(&mut self, server: ServerId, at: Mono) {
-        self.duplicate_replicas.retain(|replica, seen_at| {
-            replica.server != server || at < seen_at.plus_ms(self.outlive_ms)
-        });
+            || is_elsewhere && self.cloned.contains(&status.replica)
     }
 
     /// Compares the process on an inbound `link` with the one that has responded on the dialled link
@@ -271,17 +259,9 @@ impl Trust {
         link.standing = Standing::Superseded;
         // An excluded server could have sent the process id of a member.
         if !is_excluded {
-            self.remember(status.process);
+            remember(&mut self.duplicates, status.process);
         }
         Comparison::Reject
-    }
-
-    fn remember(&mut self, duplicate: ProcessId) {
-        self.duplicates.retain(|other| *other != duplicate);
-        if self.duplicates.len() == DUPLICATES_MAX {
-            self.duplicates.pop_front();
-        }
-        self.duplicates.push_back(duplicate);
     }
 
     /// Selects the latest status of each peer, from its links and the `previous` selection. The
@@ -320,6 +300,14 @@ impl Trust {
         });
         peers
     }
+}
+
+fn remember<T: PartialEq>(known: &mut VecDeque<T>, duplicate: T) {
+    known.retain(|other| *other != duplicate);
+    if known.len() == DUPLICATES_MAX {
+        known.pop_front();
+    }
+    known.push_back(duplicate);
 }
 
 /// True if a duplicate leads with a copy of this process's disk. Both have one vote, so the servers

@@ -272,14 +272,14 @@ fn a_member_can_move_to_the_host_of_a_former_duplicate() {
 }
 
 #[test]
-fn a_member_can_move_once_it_has_outlived_its_clone() {
+fn a_clone_stays_rejected_however_long_it_was_down() {
     let mut follower = Follower::new().with_clone();
     follower.links.down(LinkId(2), follower.now);
     follower.await_lookup();
     follower.receive(follower.election, follower.old.clone());
     follower.await_lookup();
-    let status = follower.old.clone();
-    assert!(follower.trusts_without_a_dial(NEW, &status));
+    let status = follower.new.clone();
+    assert!(!follower.trusts_without_a_dial(NEW, &status));
 }
 
 #[test]
