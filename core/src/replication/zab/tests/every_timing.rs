@@ -19,8 +19,10 @@ const TICK_MS: u64 = 2_000;
 const SYNC_LIMIT_MS: u64 = 10_000;
 /// The bound of `docs/server/guarantees.md`: `initLimit` + `syncLimit` ticks plus 2.2 s.
 const BOUND_MS: u64 = 32_200;
+/// The longest election with slow disks, unless it also has one whose fsyncs exceed `syncLimit`.
+const SLOW_BOUND_MS: u64 = 300_000;
 /// An election that takes this long counts as endless.
-const HORIZON_MS: u64 = 300_000;
+const HORIZON_MS: u64 = 600_000;
 
 const HEALTHY_MS: u64 = 1;
 /// The slowest fsync for which the guarantee's bound is checked. An epoch record takes half a tick.
@@ -115,8 +117,15 @@ impl Case {
         if best.slowest_fsync_ms >= SYNC_LIMIT_MS {
             return None;
         }
+        // Such a server wins some elections, but is never established.
+        let is_doomed = |id| (SYNC_LIMIT_MS..HUNG_MS).contains(&self.voter(id).fsync_ms);
+        if best.slowest_fsync_ms > SYNC_LIMIT_MS / 2 && self.ids().any(is_doomed) {
+            // A limit in `docs/server/limits.md`: a voter between two slow candidates leaves each for the other.
+            let is_cut_off = matches!(self.fault, Fault::Cut(a, b) if is_doomed(a) || is_doomed(b));
+            return (!is_cut_off).then_some(HORIZON_MS);
+        }
         if best.slowest_fsync_ms > HEALTHY_MS_MAX || best.is_partial {
-            return Some(HORIZON_MS);
+            return Some(SLOW_BOUND_MS);
         }
         // A slow winner cannot know of a healthy voter that it does not reach. With three voters, its
         // learner is enough to replace it.
@@ -412,6 +421,20 @@ fn hidden_voter() {
             };
             assert_elects_within(&case, BOUND_MS);
         }
+    }
+}
+
+/// The server that is ahead wins again and again, but its epoch write never ends in time. The only
+/// other candidate must keep its patience meanwhile.
+#[test]
+fn doomed_rival() {
+    for fsyncs_ms in [[500, 8_000, 10_500], [500, SLOWEST_MS, 12_500]] {
+        let case = Case {
+            voters: fsyncs_ms.map(Voter::unpenalised).into(),
+            ahead: Some(ServerId(3)),
+            fault: Fault::None,
+        };
+        assert_elects_within(&case, HORIZON_MS);
     }
 }
 
