@@ -259,6 +259,20 @@ pub(crate) fn generate_settings(seed: u64) -> Scenario {
 mod tests {
     use super::*;
     use crate::scenario::conditions::{Delays, meets_conditions};
+    use gamekeeper_runner::plan::{Fault, PlannedFault, Target};
+
+    #[test]
+    fn generated_clocks_leave_room_for_the_drift_faults_of_a_file() {
+        let mut scenario = sample(1);
+        let fault = Fault::Drift {
+            target: Target::Leader,
+            ppm: 2_000,
+        };
+        scenario.plan = vec![PlannedFault::new(0, 10, fault)];
+        scenario.clock.drift_ppm_max = 5_000;
+        adjust(&mut scenario, &|_| false);
+        assert_eq!(scenario.clock.drift_ppm_max, 4_000);
+    }
 
     #[test]
     fn many_seeds_have_long_snapshot_transfers() {

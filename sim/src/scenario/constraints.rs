@@ -6,9 +6,9 @@
 
 use super::conditions::{Delays, meets_conditions};
 use super::feature::Feature;
-use super::limits::{EPOCH_TXNS_MAX, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, is_in_range};
+use super::limits::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, is_in_range};
 use super::operator::Divergence;
-use super::types::{Kind, Scenario, Sizes, Timing, Workload};
+use super::types::{EPOCH_TXNS_MAX, Kind, Scenario, Sizes, Timing, Workload};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::{Fault, PlannedFault};
@@ -469,19 +469,6 @@ fn peak_drift_ppm(plan: &[PlannedFault]) -> u64 {
 mod tests {
     use super::*;
     use gamekeeper_runner::plan::{Target, Trigger};
-
-    #[test]
-    fn generated_clocks_leave_room_for_the_drift_faults_of_a_file() {
-        let mut scenario = crate::scenario::generate_settings(1);
-        let fault = Fault::Drift {
-            target: Target::Leader,
-            ppm: 2_000,
-        };
-        scenario.plan = vec![PlannedFault::new(0, 10, fault)];
-        scenario.clock.drift_ppm_max = DRIFT_PPM_MAX;
-        adjust(&mut scenario, &|_| false);
-        assert_eq!(scenario.clock.drift_ppm_max, 4_000);
-    }
 
     #[test]
     fn only_overlapping_drift_faults_add_up() {

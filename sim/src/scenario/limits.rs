@@ -1,14 +1,12 @@
 //! The limits of the individual settings. [`super::constraints`] has the constraints between them.
 
-use super::types::Scenario;
+use super::types::{EPOCH_TXNS_MAX, Scenario};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::{Fault, Target};
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 
 /// The largest initial epoch. It leaves enough epochs for a run before zxids become negative.
 pub(super) const EPOCH_MAX: u64 = 0x7fff_f000;
-/// The production limit on the transactions of an epoch.
-pub(crate) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 /// Shortest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
 /// Longest session timeout that a server grants, in ticks.

@@ -4,11 +4,13 @@ use super::constraints::{
     DRIFT_PPM_MAX, SPILL_BUDGET_BYTES_MIN, client_bytes_min, link_bytes_min, needs_large_limits,
 };
 use super::limits::{
-    BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EPOCH_MAX, EPOCH_TXNS_MAX, EXPIRY_CHECKS_MIN,
-    TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN,
+    BUDGET_BYTES_MIN, CLOSE_BYTES_MIN, EPOCH_MAX, EXPIRY_CHECKS_MIN, TIMEOUT_TICKS_MAX,
+    TIMEOUT_TICKS_MIN,
 };
 use super::operator_plan;
-use super::types::{Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
+use super::types::{
+    EPOCH_TXNS_MAX, Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload,
+};
 use gamekeeper_core::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits, WatchLimits};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::SystemParams;

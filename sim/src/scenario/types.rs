@@ -1,12 +1,14 @@
 //! The settings of the service and of its clients.
 
 use super::feature::Feature;
-use super::limits::EPOCH_TXNS_MAX;
 use super::operator::Operator;
 use gamekeeper_core::base::limits::LINK_QUANTUM_BYTES;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+
+/// The production limit on the transactions of an epoch.
+pub(crate) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 
 /// The usual length of a storm's fault phase.
 pub(super) const STORM_MS: u64 = 60_000;
