@@ -362,7 +362,7 @@ server() {
 
 # The arguments are those of zkCli.sh. As in Java, its file overrides only the JVM flags that it sets.
 shell() {
-  local options=() file=/dev/null
+  local flags options=() file=/dev/null
   while [[ ${1:-} == -* ]]; do
     case $1 in
       -client-configuration | --client-configuration)
@@ -380,9 +380,11 @@ shell() {
   done
   # Without its file, the client would connect in plaintext.
   [[ -r $file && ! -d $file ]] || fail "$file is not a file that user $EUID can read: correct -client-configuration"
-  # The operator's scripts run in a shell of their own. A byte order mark would become a part of a key.
+  flags=$(properties {CLIENT_,}JVMFLAGS)
+  [ -n "$flags" ] || exec zkcli --client-configuration "$file" "${options[@]}" "$@"
+  # A byte order mark would become a part of a key.
   exec zkcli --client-configuration \
-    <( (properties {CLIENT_,}JVMFLAGS); LC_ALL=C sed '1s/^\xef\xbb\xbf//' < "$file") "${options[@]}" "$@"
+    <(printf '%s\n' "$flags"; LC_ALL=C sed '1s/^\xef\xbb\xbf//' < "$file") "${options[@]}" "$@"
 }
 
 locate
