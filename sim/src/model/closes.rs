@@ -83,7 +83,7 @@ impl Closes {
             reported.role,
             Some(Role::Following { .. } | Role::Observing { .. })
         );
-        let applied = reported.applied.filter(|_| is_learner);
+        let applied = if is_learner { reported.applied } else { None };
         let since_ns = applied.and_then(|zxid| log.next_after(zxid)).map(|oldest| {
             let config = &process.config().zab;
             oldest.at_ns + config.sync_limit * config.tick_ms * NS_PER_MS / 2

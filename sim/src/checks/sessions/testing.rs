@@ -13,7 +13,9 @@ pub fn client_of_follower(invariant: Invariant) -> (Script, ConnId) {
 }
 
 pub fn client_of_drifting_follower(invariant: Invariant, drift_ppm_max: u64) -> (Script, ConnId) {
-    let mut script = Script::checking_in(invariant, |it| it.clock.drift_ppm_max = drift_ppm_max);
+    let mut script = Script::checking_in(invariant, |scenario| {
+        scenario.clock.drift_ppm_max = drift_ppm_max
+    });
     script.elect(1, 1, &[2, 3]);
     script.open_session(1, SESSION, 30_000);
     let conn = script.connect(2, SESSION, 30_000);
