@@ -7,8 +7,8 @@ use crate::operator::get;
 
 const COUNT: &str = "digest_mismatches_count";
 
-/// Rolls back servers 2 and 3, so that they reuse the zxid at which server 1 created `/a`. Returns
-/// `None` if an additional election has given them another epoch.
+/// Rolls back servers 2 and 3, so that they reuse the zxid at which server 1 created `/orphan`.
+/// Returns `None` if an additional election has given them another epoch.
 fn diverged_ensemble() -> Option<[Host; 3]> {
     let all = hosts::<3>();
     let backups = hosts::<2>();
@@ -18,7 +18,9 @@ fn diverged_ensemble() -> Option<[Host; 3]> {
         backup.copy_disk_of(host);
     }
     start_all(&all);
-    all[0].create("/a");
+    all[0].create("/orphan");
+    // The other two servers are a quorum, so server 1 can reply before it has logged the write.
+    wait_until("server 1 to log the write", || all[0].stores("/orphan"));
     let last = last_zxid(&all[0])?;
     kill_all(&all);
     for (host, backup) in all[1..].iter().zip(&backups) {
@@ -61,7 +63,7 @@ fn divergence_is_reported_until_the_server_is_wiped() {
     // Every server stays ready, and keeps its data.
     all.iter().for_each(Host::wait_ready);
     all[1].create("/data/c");
-    assert_nodes(&all[..1], &["a", "data"]);
+    assert_nodes(&all[..1], &["data", "orphan"]);
     assert_nodes(&all[1..], &["data"]);
 
     all[0].kill();
