@@ -5,8 +5,10 @@ use super::observation::{Fact, Observation};
 use super::process::Process;
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::{Event, Offender, SessionId};
+use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Output;
 use gamekeeper_io::time::NS_PER_MS;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::{Range, RangeInclusive};
 
@@ -24,6 +26,8 @@ pub struct Closes {
     /// When the server was a learner whose oldest unapplied commit was half of `syncLimit` old. The
     /// last interval ends at `u64::MAX` until a tick has seen the server catch up.
     behind_ns: Vec<Range<u64>>,
+    /// When the server last received a client's request to close its session.
+    requested_ns: BTreeMap<SessionId, u64>,
 }
 
 impl Closes {
@@ -47,8 +51,20 @@ impl Closes {
             .any(|behind| behind.start <= interval_ns.end && interval_ns.start <= behind.end)
     }
 
+    /// True if the server received a request to close the session in the interval.
+    pub fn was_requested(&self, session: SessionId, interval_ns: RangeInclusive<u64>) -> bool {
+        let requested_ns = self.requested_ns.get(&session);
+        requested_ns.is_some_and(|at_ns| interval_ns.contains(at_ns))
+    }
+
     #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>, process: &Process) {
+        if let Fact::Request { conn, frame, .. } = seen.fact
+            && frame.op() == Some(OpCode::CloseSession)
+            && let Some(grant) = process.connections.grant(conn)
+        {
+            self.requested_ns.insert(grant.session, seen.at_ns);
+        }
         // The state machine's notice precedes its close. The driver's is only an event.
         let (Fact::Output(_, Output::Event(Event::Notice(notice)))
         | Fact::Event(Event::Notice(notice))) = seen.fact

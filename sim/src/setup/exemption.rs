@@ -33,6 +33,8 @@ pub enum Exemption {
     LateConnect,
     /// The server has closed the connection before its handshake was complete.
     ClosedHandshake,
+    /// The client has asked to close its session, so its pings no longer renew the lease.
+    ClosingSession,
 
     // What clients observe of a fault.
     /// A fault may have held the frame between the server and its client.

@@ -55,19 +55,21 @@ impl Check for NoDisconnect {
 
 /// Why the server was allowed to close this connection, if it was.
 fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
-    let server = ServerId(lost.server as u16);
+    let server = model.server(ServerId(lost.server as u16));
+    let session = SessionId(lost.session);
     // A slow client sees the close only after it has read the responses that precede it.
-    let closes = &model.server(server).process.connections.closed_ns;
+    let closes = &server.process.connections.closed_ns;
     let closed_ns = closes
-        .get(&SessionId(lost.session))
+        .get(&session)
         .copied()
-        .filter(|ns| (lost.connected..lost.until).contains(ns));
-    excuse_close(
-        model,
-        lost.server,
-        lost.connected..closed_ns.unwrap_or(lost.until),
-        lost.timeout_ms,
-    )
+        .filter(|ns| (lost.connected..lost.until).contains(ns))
+        .unwrap_or(lost.until);
+    let is_closing = server
+        .closes
+        .was_requested(session, lost.connected..=closed_ns);
+    let open_ns = lost.connected..closed_ns;
+    Exemption::ClosingSession.when(is_closing)
+        | excuse_close(model, lost.server, open_ns, lost.timeout_ms)
 }
 
 /// Why a server was allowed to close a connection that was open during this interval.
@@ -136,6 +138,7 @@ mod tests {
     use crate::checks::testing::*;
     use gamekeeper_core::base::Event;
     use gamekeeper_core::base::event::Notice;
+    use gamekeeper_core::proto::{Request, WriteRequest};
     use gamekeeper_io::time::NS_PER_S;
 
     fn loses(server: u32, silent_s: u64, partitioned: u16) -> Script {
@@ -175,6 +178,20 @@ mod tests {
     fn the_verdict_quotes_the_reason_that_the_server_logged() {
         let log = |script: &mut Script| script.event(2, Event::Notice(Notice::RoleEnded("a whim")));
         loses_during(2, 0, log).assert_cites("server 2 logged `a whim`");
+    }
+
+    #[test]
+    fn lease_of_a_closing_session_may_end_before_the_close_is_committed() {
+        let sends = |server, request| {
+            loses_during(2, 0, |script| {
+                let conn = script.connect(server, SESSION, 30_000);
+                script.request(server, conn, 1, &request, &[]);
+            })
+        };
+        let close = || Request::Write(WriteRequest::CloseSession);
+        sends(2, close()).assert_exempt(Invariant::NoDisconnect, Exemption::ClosingSession);
+        sends(1, close()).assert_violates(Invariant::NoDisconnect);
+        sends(2, Request::Ping).assert_violates(Invariant::NoDisconnect);
     }
 
     #[test]
