@@ -3,7 +3,7 @@
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
-const TERMS_MAX: usize = 8;
+const TERMS_MAX: usize = 10;
 
 /// A time that is the sum of named terms after an event. It allocates nothing until it is explained.
 #[derive(Clone, Copy, Debug)]

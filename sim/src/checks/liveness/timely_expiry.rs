@@ -1,20 +1,21 @@
 //! `TimelyExpiry`: a leader expires a session one timeout after the last moment at which it *may* have
-//! learned of activity. Its pauses and the time without a quorum suspend that deadline, and do not
-//! restart it. An available leader also commits the expiry in time.
+//! learned of activity. Its pauses, the time without a quorum and a backlog of other expiries suspend that
+//! deadline, and do not restart it. An available leader also commits the expiry in time.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::health::HealthModel;
-use crate::model::observation::{Fact, FactKind, Observation};
+use crate::model::observation::{Fact, FactKind, Observation, Step};
 use crate::model::sessions::{Session, Tenure};
 use crate::record::cluster_state::with_cluster_state;
 use crate::scenario::{TIMEOUT_TICKS_MAX, session_margin_ms};
 use crate::setup::deadline::Deadline;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Epoch, ServerId, SessionId};
+use gamekeeper_core::base::{Epoch, Event, ServerId, SessionId};
+use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
 use std::ops::Range;
@@ -31,7 +32,7 @@ struct TimelyExpiry {
 inventory::submit!(Registration::new::<TimelyExpiry>(
     &[Invariant::TimelyExpiry],
     Lifetime::Run,
-    &[FactKind::StepBegan, FactKind::Tick]
+    &[FactKind::StepBegan, FactKind::StepEnded, FactKind::Tick]
 ));
 
 impl Check for TimelyExpiry {
@@ -41,7 +42,10 @@ impl Check for TimelyExpiry {
             if let Some(clock) = &mut self.clock
                 && clock.leader == seen.server()
             {
-                clock.sample(now_ns, model);
+                match seen.fact {
+                    Fact::StepEnded(step) => clock.backlog.observe(now_ns, step, model),
+                    _ => clock.sample(now_ns, model),
+                }
             }
             return;
         };
@@ -80,8 +84,13 @@ impl Check for TimelyExpiry {
             // A pause that is too short for the leader to notice still delays its last heartbeat.
             let paused_ns = pauses.paused_ns(session.active_ns..now_ns);
             let unnoticed_ns = paused_ns.saturating_sub(tenure.paused_ns(session.active_ns));
+            let backlog_ns = clock
+                .backlog
+                .since_ns(session.active_ns + session.timeout_ns_max);
             let missed = |deadline: Option<Deadline>, by_ns: u64| {
-                let deadline = deadline?.plus_ns("short pauses", unnoticed_ns);
+                let deadline = deadline?
+                    .plus_ns("short pauses", unnoticed_ns)
+                    .plus_ns("earlier expiries", backlog_ns);
                 (deadline.due_ns() < by_ns).then_some(deadline)
             };
             let available = available_deadline(session, is_decided, tenure, health);
@@ -153,6 +162,45 @@ fn available_deadline(
     Some(plus_decision(deadline, health))
 }
 
+/// The time in which more sessions were due than one step of the leader may expire. It matters if other
+/// work makes the steps long.
+#[derive(Default)]
+struct ExpiryBacklog {
+    /// When the last timer step ended, if it expired a full batch.
+    full_batch_ns: Option<u64>,
+    /// From each full batch to the next timer step, if that step expired a session too.
+    intervals_ns: Vec<Range<u64>>,
+}
+
+impl ExpiryBacklog {
+    fn observe(&mut self, now_ns: u64, step: &Step<'_>, model: &ClusterModel) {
+        if !matches!(step.input, Some(Input::Timer)) {
+            return;
+        }
+        let expiries = step
+            .events()
+            .filter(|event| matches!(event, Event::SessionExpiring(_)))
+            .count() as u64;
+        if let Some(start_ns) = self.full_batch_ns
+            && expiries > 0
+        {
+            self.intervals_ns.push(start_ns..now_ns);
+        }
+        let is_full = expiries == model.scenario().settings.sizes.expiries_per_step;
+        self.full_batch_ns = is_full.then_some(now_ns);
+    }
+
+    /// For how long there has been a backlog since `start_ns`.
+    fn since_ns(&self, start_ns: u64) -> u64 {
+        self.intervals_ns
+            .iter()
+            .rev()
+            .take_while(|interval| interval.end > start_ns)
+            .map(|interval| interval.end - interval.start.max(start_ns))
+            .sum()
+    }
+}
+
 /// The time in which one leader's timeouts run. It is sampled at the leader's steps, because the
 /// conductor's ticks are further apart than repeated faults can be.
 struct ExpiryClock {
@@ -164,6 +212,7 @@ struct ExpiryClock {
     handled_ns: u64,
     /// The intervals in which the leader may have had no quorum, in order and without overlaps.
     outages_ns: Vec<Range<u64>>,
+    backlog: ExpiryBacklog,
 }
 
 impl ExpiryClock {
@@ -175,6 +224,7 @@ impl ExpiryClock {
             sampled_ns: now_ns,
             handled_ns: now_ns,
             outages_ns: Vec::new(),
+            backlog: ExpiryBacklog::default(),
         }
     }
 
@@ -264,12 +314,12 @@ impl ExpiryClock {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::{Event, Mono};
+    use gamekeeper_core::base::Mono;
     use gamekeeper_core::jute::Record;
     use gamekeeper_core::proto::ConnectRequest;
     use gamekeeper_core::proto::ErrorCode;
     use gamekeeper_core::replication::zab::message::Message;
-    use gamekeeper_core::server::Input;
+    use gamekeeper_core::server::Output;
     use gamekeeper_core::service::forwarding::ForwardedRequest;
 
     /// A session with a timeout of 30 s, whose client is dead. Server 3 is not available.
@@ -351,6 +401,32 @@ mod tests {
         script.run_s(31);
         script.assert_holds(Invariant::TimelyExpiry);
         script.run_s(30);
+        script.assert_violates(Invariant::TimelyExpiry);
+    }
+
+    #[test]
+    fn only_full_batches_of_other_expiries_postpone_an_expiry() {
+        let expires_batches_of = |count| {
+            let mut script = Script::checking_in(Invariant::TimelyExpiry, |scenario| {
+                scenario.settings.sizes.expiries_per_step = 2;
+            });
+            script.elect(1, 1, &[2, 3]);
+            script.run_s(600);
+            script.open_session(1, SESSION, 30_000);
+            script.run_s(31);
+            let batch = vec![Output::Event(Event::SessionExpiring(SessionId(-1))); count];
+            for _ in 0..600 {
+                script.step(1, Input::Timer, &batch);
+                script.advance_ms(100);
+                script.hear(1, 2);
+                script.tick();
+            }
+            script
+        };
+        expires_batches_of(1).assert_violates(Invariant::TimelyExpiry);
+        let mut script = expires_batches_of(2);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(60);
         script.assert_violates(Invariant::TimelyExpiry);
     }
 
