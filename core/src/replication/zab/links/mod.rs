@@ -393,6 +393,8 @@ impl Links {
     ) {
         let is_other_ensemble = self.trust.is_other_ensemble(&status);
         if self.is_challenger(id) {
+            // Do not wait to be recognised, as another dial does. A server of another deployment could
+            // then displace the member through a wrong record, and two leaders could follow (bug 336).
             if is_other_ensemble || self.trust.is_undecided(&status) {
                 return self.close(id, now, out);
             }

@@ -239,6 +239,17 @@ fn a_wrong_record_ends_no_link() {
 }
 
 #[test]
+fn a_process_without_a_common_address_displaces_no_member() {
+    let mut follower = Follower::new().with_duplicate();
+    follower.resolve_to(&[NEW]);
+    let mut status = Status::clone(&follower.new);
+    status.addresses.clear();
+    let link = follower.answer_dial(NEW, status.into());
+    assert_eq!(follower.out, [Output::LinkClose { link }.into()]);
+    assert_eq!(follower.trusted(), Some(follower.old.process));
+}
+
+#[test]
 fn a_fresh_answer_moves_the_election_link_and_the_next_one_ends_the_learner_link() {
     let mut follower = Follower::new().with_duplicate();
     assert_eq!(follower.resolve_to(&[NEW]), []);
