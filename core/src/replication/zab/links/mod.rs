@@ -393,10 +393,14 @@ impl Links {
     ) {
         let is_other_ensemble = self.trust.is_other_ensemble(&status);
         if self.is_challenger(id) {
-            // Do not wait to be recognised, as another dial does. A server of another deployment could
-            // then displace the member through a wrong record, and two leaders could follow (bug 336).
-            if is_other_ensemble || self.trust.is_undecided(&status) {
+            // Only an empty process gets time to recognise this server, because it has no vote.
+            let is_undecided = self.trust.is_undecided(&status);
+            if is_other_ensemble || is_undecided && status.ensemble.is_some() {
                 return self.close(id, now, out);
+            }
+            if is_undecided {
+                // This counts as no contact, so the link is closed as idle unless a later status decides.
+                return;
             }
             self.promote_challenger(id, status.process, now, out);
         }
@@ -461,7 +465,7 @@ impl Links {
             let is_new = dialler.last_inbound.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
             // Two servers that reject each other's links must not redial in a tight loop.
-            let may_repeat = self.trust.unrecognised().all(|other| other != server);
+            let may_repeat = !self.trust.is_unrecognised(server);
             if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up()) {
                 self.redial(server, now, out);
             }
@@ -521,7 +525,9 @@ impl Links {
     /// Resolves the names of the disputed server ids again. Called once per tick.
     pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
-            let has_rival = self.rival_links(server).next().is_some();
+            // The links of an unrecognised process are closed until it has responded at the name.
+            let has_rival =
+                self.rival_links(server).next().is_some() || self.trust.is_unrecognised(server);
             let is_superseded = |(_, link): (_, &Link)| link.standing == Standing::Superseded;
             let may_have_rival = self.accepted(server).any(is_superseded);
             let dialler = self.diallers.get_mut(&server).expect("just seen");

@@ -10,7 +10,7 @@
 //!   member may have moved. A known duplicate is not, and neither is any process with the data of a
 //!   member that has been cloned.
 //!
-//! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
+//! A name or an IP address can lead to a server of another deployment. Two processes whose lists of
 //! server addresses have no entry in common therefore ignore each other until each has responded at
 //! an address that the other lists.
 
@@ -32,9 +32,10 @@ pub struct OwnEnsemble {
     pub id: Option<EnsembleId>,
     /// The addresses from `zoo.cfg` and from the configuration in the log.
     pub addresses: Addresses,
-    /// False if `addresses` is not sufficient to distinguish the servers of other deployments from
-    /// this server's peers.
-    pub is_distinctive: bool,
+    /// The deployment to which `zoo.cfg` is known to belong.
+    pub deployment: Option<ProcessId>,
+    /// True if this server's own line has a wildcard address, so that all `addresses` may be outdated.
+    pub has_wildcard_line: bool,
 }
 
 /// The process that last responded at one of a peer's addresses.
@@ -81,7 +82,8 @@ impl Trust {
             ensemble: OwnEnsemble {
                 id: None,
                 addresses: Addresses::new(),
-                is_distinctive: true,
+                deployment: None,
+                has_wildcard_line: false,
             },
             duplicates: VecDeque::new(),
             cloned: VecDeque::new(),
@@ -129,28 +131,35 @@ impl Trust {
     /// peers, because this server's disk may be a restored copy of one of their disks.
     ///
     /// A peer belongs to this deployment if it shares an address with this server, or is `listed`: has
-    /// responded at an address that this server dials. If this server is empty, it also accepts the
-    /// other members of such a peer's ensemble.
+    /// responded at an address that this server dials. A server that cannot rely on its addresses also
+    /// accepts a deployment id: its own if it has a wildcard line, and that of such a peer if it is empty.
+    /// Other servers do not, because a copy that was renamed by rolling restarts keeps the id.
     pub fn foreign_links(
         &self,
         links: &BTreeMap<LinkId, Link>,
         listed: impl Fn(ServerId) -> Option<ProcessId>,
     ) -> Vec<LinkId> {
-        if !self.ensemble.is_distinctive || self.addresses().len() <= 1 {
+        if self.addresses().len() <= 1 {
             return Vec::new();
         }
-        let is_related = |link: &Link| {
-            let status = link.status.as_deref()?;
-            let is_listed = listed(link.peer) == Some(status.process);
-            (is_listed || self.shares_address(status)).then_some((status.process, status.ensemble))
-        };
-        let related: Vec<_> = links.values().filter_map(is_related).collect();
-        let is_empty = self.ensemble.id.is_none();
-        let is_unrelated = |status: &Arc<Status>| {
-            !related.iter().any(|(process, ensemble)| {
-                *process == status.process
-                    || is_empty && ensemble.is_some() && *ensemble == status.ensemble
+        let related: Vec<&Status> = links
+            .values()
+            .filter_map(|link| {
+                let status = link.status.as_deref()?;
+                let is_listed = listed(link.peer) == Some(status.process);
+                (is_listed || self.shares_address(status)).then_some(status)
             })
+            .collect();
+        let is_accepted = |deployment: ProcessId| {
+            let id = Some(deployment);
+            match self.ensemble.id {
+                Some(_) => self.ensemble.has_wildcard_line && self.ensemble.deployment == id,
+                None => related.iter().any(|peer| peer.deployment == id),
+            }
+        };
+        let is_unrelated = |status: &Arc<Status>| {
+            related.iter().all(|peer| peer.process != status.process)
+                && !status.deployment.is_some_and(is_accepted)
         };
         links
             .iter()
@@ -159,12 +168,26 @@ impl Trust {
             .collect()
     }
 
+    /// True if the sender has joined another deployment, while a duplicate claims its server id. It can
+    /// have replaced that process while it was empty, if the names of both deployments lead to each other.
+    fn has_joined_elsewhere(&self, links: &BTreeMap<LinkId, Link>, status: &Status) -> bool {
+        let deployments = self.ensemble.deployment.zip(status.deployment);
+        let is_rival = |link: &Link| link.peer == status.replica.server && link.is_rejected();
+        deployments.is_some_and(|(ours, theirs)| ours != theirs)
+            && !self.shares_address(status)
+            && links.values().any(is_rival)
+    }
+
     pub fn record_unrecognised(&mut self, server: ServerId, now: Mono) {
         self.unrecognised.insert(server, now);
     }
 
     pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
         self.unrecognised.keys().copied()
+    }
+
+    pub fn is_unrecognised(&self, server: ServerId) -> bool {
+        self.unrecognised.contains_key(&server)
     }
 
     /// Forgets an unrecognised server once there was time for `dials` more, each after `backoff_ms`.
@@ -296,7 +319,9 @@ impl Trust {
             }
         }
         peers.retain(|_, status| {
-            !self.is_other_ensemble(status) && !has_leading_clone(links, status)
+            !self.is_other_ensemble(status)
+                && !has_leading_clone(links, status)
+                && !self.has_joined_elsewhere(links, status)
         });
         peers
     }

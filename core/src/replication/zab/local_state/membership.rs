@@ -132,19 +132,11 @@ impl LocalState {
         let addresses = self.config.file.addresses(self.configuration());
         self.membership.relayed_addresses =
             self.config.file.relayed_addresses(self.configuration());
-        // Servers recognise their deployment by the addresses that they have in common. A server
-        // that lists itself with a wildcard address has only its peers' addresses to compare. If
-        // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
-        // check.
-        let is_member = self
-            .configuration()
-            .is_some_and(|last| last.member(self.me()).is_some());
-        let may_be_outdated =
-            is_member && self.trusts_addresses() && self.config.file.has_wildcard_line();
         self.links.configure(OwnEnsemble {
             id: self.ensemble(),
             addresses,
-            is_distinctive: !may_be_outdated,
+            deployment: self.config.file.deployment(),
+            has_wildcard_line: self.config.file.has_wildcard_line(),
         });
         self.configure_removals();
     }

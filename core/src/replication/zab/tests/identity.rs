@@ -1,6 +1,8 @@
-//! Two processes with one server id, as the links of a third server see them.
+//! Two processes with one server id, as a third server sees them.
 
 use super::cluster::TestCluster;
+use super::disk::Disk;
+use super::removal::try_inputs;
 use crate::base::problem::DuplicateProcess;
 use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, ProcessId, ServerId};
 use crate::replication::zab::links::{Links, OwnEnsemble};
@@ -16,6 +18,8 @@ const TICK_MS: u64 = 100;
 const OLD: u8 = 3;
 const NEW: u8 = 9;
 const ELSEWHERE: u8 = 8;
+const DEPLOYMENT: ProcessId = ProcessId::new(0x66);
+const OTHER_DEPLOYMENT: ProcessId = ProcessId::new(0x77);
 
 fn address(host: u8) -> SocketAddr {
     ([10, 0, 0, host], 2888).into()
@@ -48,6 +52,7 @@ fn clone_of(status: &Status) -> Status {
 /// The links of a follower whose only peer is its leader, at the address `OLD`.
 struct Follower {
     links: Links,
+    process: ProcessId,
     now: Mono,
     out: Vec<ZabOutput>,
     old: Arc<Status>,
@@ -65,8 +70,10 @@ impl Follower {
         new.replica.incarnation = Incarnation::new(0x99);
         let mut addresses = old.addresses.clone();
         addresses.retain(|server, _| *server == LEADER);
+        addresses.insert(cluster.config.me, vec!["follower:2888".into()]);
         let mut follower = Follower {
             links: Links::new(&cluster.config),
+            process: cluster.config.process,
             now: cluster.now,
             out: Vec::new(),
             old: old.into(),
@@ -77,7 +84,8 @@ impl Follower {
         follower.links.configure(OwnEnsemble {
             id: follower.old.ensemble,
             addresses,
-            is_distinctive: true,
+            deployment: Some(DEPLOYMENT),
+            has_wildcard_line: false,
         });
         follower.reconcile();
         follower.connect(LinkId(1), OLD, follower.old.clone());
@@ -239,7 +247,7 @@ fn a_wrong_record_ends_no_link() {
 }
 
 #[test]
-fn a_process_without_a_common_address_displaces_no_member() {
+fn a_process_with_data_and_no_common_address_displaces_no_member() {
     let mut follower = Follower::new().with_duplicate();
     follower.resolve_to(&[NEW]);
     let mut status = Status::clone(&follower.new);
@@ -247,6 +255,35 @@ fn a_process_without_a_common_address_displaces_no_member() {
     let link = follower.answer_dial(NEW, status.into());
     assert_eq!(follower.out, [Output::LinkClose { link }.into()]);
     assert_eq!(follower.trusted(), Some(follower.old.process));
+}
+
+/// Bug 336.
+#[test]
+fn an_empty_process_without_a_common_address_replaces_the_member_unless_it_joins_elsewhere() {
+    let mut follower = Follower::new();
+    let mut replacement = Status::clone(&follower.new);
+    replacement.addresses.clear();
+    replacement.deployment = None;
+    replacement.ensemble = None;
+    follower.connect(LinkId(2), NEW, replacement.clone().into());
+    assert_eq!(follower.links.peer_and_kind(LinkId(2)), None);
+
+    follower.resolve_to(&[NEW]);
+    let challenger = follower.answer_dial(NEW, replacement.clone().into());
+    assert_eq!(follower.out, []);
+    assert_eq!(follower.trusted(), Some(follower.old.process));
+
+    replacement.recognised = vec![follower.process];
+    follower.receive(challenger, replacement.clone().into());
+    assert_eq!(follower.trusted(), Some(follower.new.process));
+
+    replacement.ensemble = follower.old.ensemble;
+    for (deployment, is_peer) in [(DEPLOYMENT, true), (OTHER_DEPLOYMENT, false)] {
+        replacement.sequence += 1;
+        replacement.deployment = Some(deployment);
+        follower.receive(challenger, replacement.clone().into());
+        assert_eq!(follower.trusted(), is_peer.then_some(replacement.process));
+    }
 }
 
 #[test]
@@ -391,4 +428,64 @@ fn a_leader_sends_a_duplicate_no_status() {
     assert_eq!(leader.problems(cluster.clock()).len(), 1);
     let is_status = |output: &ZabOutput| matches!(output, ZabOutput::Send { link: to, message: Message::Status(_) } if *to == link);
     assert!(!out.iter().any(is_status), "{out:?}");
+}
+
+/// A serving cluster in which each server lists itself with a wildcard address.
+fn serving_with_wildcards() -> TestCluster {
+    let mut cluster = TestCluster::new(3, 0);
+    for (id, file) in &mut cluster.files {
+        file.0.get_mut(id).expect("it lists itself").host = "0.0.0.0".into();
+    }
+    cluster.start_all();
+    cluster.run_until(2_000, "all serve", TestCluster::is_serving);
+    cluster.wait(1_000);
+    cluster
+}
+
+/// True if the follower keeps the link from a process with the leader's disk and this deployment id,
+/// which lists every server at another address.
+fn accepts_deployment(cluster: &TestCluster, deployment: Option<ProcessId>) -> bool {
+    let mut status = clone_of(zab(cluster, LEADER).status());
+    status.deployment = deployment;
+    for (server, addresses) in &mut status.addresses {
+        *addresses = vec![format!("staging{server}:2888").into()];
+    }
+    let link = LinkId(1 << 40);
+    let up = ZabInput::LinkUp {
+        link,
+        peer: LEADER,
+        kind: LinkKind::Election,
+        remote: address(NEW),
+    };
+    let message = Message::Status(status.into());
+    let inputs = vec![up, ZabInput::Message { link, message }];
+    let (_, out) = try_inputs(cluster, FOLLOWER, inputs);
+    !out.contains(&Output::LinkClose { link }.into())
+}
+
+#[track_caller]
+fn assert_accepts_only_its_deployment(cluster: &TestCluster) {
+    let own = zab(cluster, LEADER).status().deployment;
+    assert!(accepts_deployment(cluster, own));
+    assert!(!accepts_deployment(cluster, Some(OTHER_DEPLOYMENT)));
+    assert!(!accepts_deployment(cluster, None));
+}
+
+/// Bug 337.
+#[test]
+fn a_server_with_a_wildcard_line_rejects_a_copy_in_another_deployment() {
+    assert_accepts_only_its_deployment(&serving_with_wildcards());
+}
+
+/// Bug 338.
+#[test]
+fn an_empty_server_rejects_a_copy_of_its_peers_in_another_deployment() {
+    let mut cluster = serving_with_wildcards();
+    cluster.crash(FOLLOWER, 0, 0);
+    cluster.corrupt(FOLLOWER, |disk| *disk = Disk::default());
+    cluster.paused_disks.insert(FOLLOWER);
+    cluster.start(FOLLOWER);
+    cluster.wait(200);
+    assert_eq!(zab(&cluster, FOLLOWER).status().ensemble, None);
+    assert_accepts_only_its_deployment(&cluster);
 }

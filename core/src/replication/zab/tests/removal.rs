@@ -340,7 +340,11 @@ fn without_reconfig_a_removed_server_rejoins_by_a_restart_unless_there_are_certi
 }
 
 /// Passes inputs to a copy of a server, and returns the copy and its outputs.
-fn try_inputs(cluster: &TestCluster, id: ServerId, inputs: Vec<ZabInput>) -> (Zab, Vec<ZabOutput>) {
+pub(super) fn try_inputs(
+    cluster: &TestCluster,
+    id: ServerId,
+    inputs: Vec<ZabInput>,
+) -> (Zab, Vec<ZabOutput>) {
     let mut copy = zab(cluster, id).clone();
     let mut out = Vec::new();
     for input in inputs {
