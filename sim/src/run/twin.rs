@@ -15,6 +15,8 @@ use crate::model::servers::ServerModel;
 use crate::scenario::election_ms_max;
 use crate::setup::config::{self, CLIENT_PORT, name_lag_ms_max};
 use crate::setup::deadline::Deadline;
+use crate::setup::deployment::WILDCARD_HOST;
+use crate::setup::exemption::Exemption;
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
@@ -60,6 +62,23 @@ impl Node {
 
     fn elections(&self) -> u64 {
         self.inspect(|server| server.process.reported.elections)
+    }
+
+    /// The host names of the servers in its `zoo.cfg` and in its log, without wildcards.
+    fn host_names(&self) -> BTreeSet<String> {
+        let model = self.stream.model();
+        let lines = model.deployment().files[&self.server].lines.values();
+        let listed = lines.map(|line| &line.host);
+        let configuration = &model.server(self.server).process.reported.configuration;
+        let logged = configuration
+            .iter()
+            .flat_map(|configuration| configuration.members.values())
+            .filter_map(|member| Some(&member.line.as_ref()?.host));
+        listed
+            .chain(logged)
+            .filter(|host| *host != WILDCARD_HOST)
+            .cloned()
+            .collect()
     }
 }
 
@@ -165,6 +184,15 @@ impl TwinPhase<'_> {
             .collect();
         let mut deadline = self.deadline("the hosts' agreement");
         let mut is_settled = self.settle(&old, deadline).await;
+        if !is_settled && self.is_replacement_unrelated() {
+            // The documented remedy. The members cannot tell it from a server of another deployment.
+            main.stream
+                .report(Fact::Exempted(Exemption::NoCommonAddress));
+            main.world.crash_closing(old.host);
+            old.stream.report_of(old.server, Fact::Killed);
+            deadline = self.deadline("the stop of the old process");
+            is_settled = self.settle(&old, deadline).await;
+        }
         if is_settled && needs_fault && self.can_spare_voter(self.voters) {
             self.stop_other_voter().await;
             deadline = self.deadline("the other voter's fault");
@@ -238,6 +266,15 @@ impl TwinPhase<'_> {
         world.move_alias(&name, Some(node.host), lag_ms_max);
         world.start(node.host);
         node
+    }
+
+    /// True if some member knows none of the host names that the replacement knows.
+    fn is_replacement_unrelated(&self) -> bool {
+        let (replacement, members) = self.named.split_last().expect("it has started");
+        let names = replacement.host_names();
+        members
+            .iter()
+            .any(|member| member.host_names().is_disjoint(&names))
     }
 
     /// True if a quorum remains when one of `admitted` voters stops.

@@ -9,6 +9,9 @@ use gamekeeper_core::members::{Member, Members};
 use gamekeeper_reports::rundir::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The host in a server's own line, with `operator.wildcard`.
+pub const WILDCARD_HOST: &str = "0.0.0.0";
+
 /// Server ids with their roles.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Roster {
@@ -123,7 +126,7 @@ impl Deployment {
         let line = |id: ServerId| {
             let is_wildcard = id == server && self.settings.wildcard;
             let host = if is_wildcard {
-                "0.0.0.0".into()
+                WILDCARD_HOST.into()
             } else {
                 self.hosts[&id].clone()
             };

@@ -129,6 +129,9 @@ pub enum Exemption {
     OtherMemberEmpty,
     /// The operator wipes a server that has joined a second ensemble.
     OtherEnsembleWiped,
+    /// The operator stops the old process of a twin, because the replacement has not joined and has no
+    /// address in common with some member.
+    NoCommonAddress,
 
     // Safety invariants.
     /// A `reconfig` that fails after it has waited for removed servers leaves them as observers.

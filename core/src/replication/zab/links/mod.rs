@@ -393,14 +393,10 @@ impl Links {
     ) {
         let is_other_ensemble = self.trust.is_other_ensemble(&status);
         if self.is_challenger(id) {
-            // Only an empty process gets time to recognise this server, because it has no vote.
-            let is_undecided = self.trust.is_undecided(&status);
-            if is_other_ensemble || is_undecided && status.ensemble.is_some() {
+            // Do not wait to be recognised, as another dial does. Even an empty server of another
+            // deployment could then displace the member, and two leaders could follow (bug 336).
+            if is_other_ensemble || self.trust.is_undecided(&status) {
                 return self.close(id, now, out);
-            }
-            if is_undecided {
-                // This counts as no contact, so the link is closed as idle unless a later status decides.
-                return;
             }
             self.promote_challenger(id, status.process, now, out);
         }
@@ -465,7 +461,7 @@ impl Links {
             let is_new = dialler.last_inbound.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
             // Two servers that reject each other's links must not redial in a tight loop.
-            let may_repeat = !self.trust.is_unrecognised(server);
+            let may_repeat = self.trust.unrecognised().all(|other| other != server);
             if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up()) {
                 self.redial(server, now, out);
             }
@@ -525,9 +521,7 @@ impl Links {
     /// Resolves the names of the disputed server ids again. Called once per tick.
     pub fn recheck_names(&mut self, tick_ms: u64, now: Mono, out: &mut Vec<ZabOutput>) {
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
-            // The links of an unrecognised process are closed until it has responded at the name.
-            let has_rival =
-                self.rival_links(server).next().is_some() || self.trust.is_unrecognised(server);
+            let has_rival = self.rival_links(server).next().is_some();
             let is_superseded = |(_, link): (_, &Link)| link.standing == Standing::Superseded;
             let may_have_rival = self.accepted(server).any(is_superseded);
             let dialler = self.diallers.get_mut(&server).expect("just seen");

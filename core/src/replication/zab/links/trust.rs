@@ -168,26 +168,12 @@ impl Trust {
             .collect()
     }
 
-    /// True if the sender has joined another deployment, while a duplicate claims its server id. It can
-    /// have replaced that process while it was empty, if the names of both deployments lead to each other.
-    fn has_joined_elsewhere(&self, links: &BTreeMap<LinkId, Link>, status: &Status) -> bool {
-        let deployments = self.ensemble.deployment.zip(status.deployment);
-        let is_rival = |link: &Link| link.peer == status.replica.server && link.is_rejected();
-        deployments.is_some_and(|(ours, theirs)| ours != theirs)
-            && !self.shares_address(status)
-            && links.values().any(is_rival)
-    }
-
     pub fn record_unrecognised(&mut self, server: ServerId, now: Mono) {
         self.unrecognised.insert(server, now);
     }
 
     pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
         self.unrecognised.keys().copied()
-    }
-
-    pub fn is_unrecognised(&self, server: ServerId) -> bool {
-        self.unrecognised.contains_key(&server)
     }
 
     /// Forgets an unrecognised server once there was time for `dials` more, each after `backoff_ms`.
@@ -319,9 +305,7 @@ impl Trust {
             }
         }
         peers.retain(|_, status| {
-            !self.is_other_ensemble(status)
-                && !has_leading_clone(links, status)
-                && !self.has_joined_elsewhere(links, status)
+            !self.is_other_ensemble(status) && !has_leading_clone(links, status)
         });
         peers
     }

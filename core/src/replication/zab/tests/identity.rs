@@ -18,7 +18,6 @@ const TICK_MS: u64 = 100;
 const OLD: u8 = 3;
 const NEW: u8 = 9;
 const ELSEWHERE: u8 = 8;
-const DEPLOYMENT: ProcessId = ProcessId::new(0x66);
 const OTHER_DEPLOYMENT: ProcessId = ProcessId::new(0x77);
 
 fn address(host: u8) -> SocketAddr {
@@ -52,7 +51,6 @@ fn clone_of(status: &Status) -> Status {
 /// The links of a follower whose only peer is its leader, at the address `OLD`.
 struct Follower {
     links: Links,
-    process: ProcessId,
     now: Mono,
     out: Vec<ZabOutput>,
     old: Arc<Status>,
@@ -70,10 +68,8 @@ impl Follower {
         new.replica.incarnation = Incarnation::new(0x99);
         let mut addresses = old.addresses.clone();
         addresses.retain(|server, _| *server == LEADER);
-        addresses.insert(cluster.config.me, vec!["follower:2888".into()]);
         let mut follower = Follower {
             links: Links::new(&cluster.config),
-            process: cluster.config.process,
             now: cluster.now,
             out: Vec::new(),
             old: old.into(),
@@ -84,7 +80,7 @@ impl Follower {
         follower.links.configure(OwnEnsemble {
             id: follower.old.ensemble,
             addresses,
-            deployment: Some(DEPLOYMENT),
+            deployment: follower.old.deployment,
             has_wildcard_line: false,
         });
         follower.reconcile();
@@ -247,42 +243,16 @@ fn a_wrong_record_ends_no_link() {
 }
 
 #[test]
-fn a_process_with_data_and_no_common_address_displaces_no_member() {
-    let mut follower = Follower::new().with_duplicate();
-    follower.resolve_to(&[NEW]);
-    let mut status = Status::clone(&follower.new);
-    status.addresses.clear();
-    let link = follower.answer_dial(NEW, status.into());
-    assert_eq!(follower.out, [Output::LinkClose { link }.into()]);
-    assert_eq!(follower.trusted(), Some(follower.old.process));
-}
-
-/// Bug 336.
-#[test]
-fn an_empty_process_without_a_common_address_replaces_the_member_unless_it_joins_elsewhere() {
-    let mut follower = Follower::new();
-    let mut replacement = Status::clone(&follower.new);
-    replacement.addresses.clear();
-    replacement.deployment = None;
-    replacement.ensemble = None;
-    follower.connect(LinkId(2), NEW, replacement.clone().into());
-    assert_eq!(follower.links.peer_and_kind(LinkId(2)), None);
-
-    follower.resolve_to(&[NEW]);
-    let challenger = follower.answer_dial(NEW, replacement.clone().into());
-    assert_eq!(follower.out, []);
-    assert_eq!(follower.trusted(), Some(follower.old.process));
-
-    replacement.recognised = vec![follower.process];
-    follower.receive(challenger, replacement.clone().into());
-    assert_eq!(follower.trusted(), Some(follower.new.process));
-
-    replacement.ensemble = follower.old.ensemble;
-    for (deployment, is_peer) in [(DEPLOYMENT, true), (OTHER_DEPLOYMENT, false)] {
-        replacement.sequence += 1;
-        replacement.deployment = Some(deployment);
-        follower.receive(challenger, replacement.clone().into());
-        assert_eq!(follower.trusted(), is_peer.then_some(replacement.process));
+fn a_process_without_a_common_address_displaces_no_member() {
+    for is_empty in [false, true] {
+        let mut follower = Follower::new().with_duplicate();
+        follower.resolve_to(&[NEW]);
+        let mut status = Status::clone(&follower.new);
+        status.addresses.clear();
+        status.ensemble.take_if(|_| is_empty);
+        let link = follower.answer_dial(NEW, status.into());
+        assert_eq!(follower.out, [Output::LinkClose { link }.into()]);
+        assert_eq!(follower.trusted(), Some(follower.old.process));
     }
 }
 
