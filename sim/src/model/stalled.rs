@@ -108,8 +108,11 @@ impl Stalled {
             matches!(servers[*id].role(), Some(Role::Electing { leader }) if has_changed(leader))
         });
         self.leaderless_since_ns.take_if(|_| is_candidate_hit);
+        let leaderless_ns = *self.leaderless_since_ns.get_or_insert(now_ns);
+        // A leader whose links never count as healthy can still commit whenever they work.
+        let committed_ns = progress.delivered_by.map_or(0, |delivery| delivery.at_ns);
         Some(Stall {
-            since_ns: *self.leaderless_since_ns.get_or_insert(now_ns),
+            since_ns: leaderless_ns.max(committed_ns),
             exemptions: Exemption::CandidateHit.when(is_candidate_hit),
         })
     }

@@ -196,6 +196,24 @@ mod tests {
     }
 
     #[test]
+    fn leader_that_is_mostly_cut_off_may_stay_while_it_commits() {
+        let mut script = Script::checking(Invariant::QuorumCommits);
+        script.event(3, established(1, Zxid::ZERO));
+        for (from, to) in [(1, 3), (3, 1), (2, 3), (3, 2)] {
+            let cut = (to, LinkFault::PartitionedTo);
+            script.machine(from).links.insert(cut);
+        }
+        for counter in 1..=600 {
+            script.event(3, proposed(z(1, counter), 0));
+            script.event(3, delivered(z(1, counter), 0));
+            script.wait_s(1);
+        }
+        script.assert_holds(Invariant::QuorumCommits);
+        script.wait_s(600);
+        script.assert_violates(Invariant::QuorumCommits);
+    }
+
+    #[test]
     fn links_that_cannot_carry_a_write_within_the_deadline_are_an_excuse() {
         let stall = |bytes_per_s| {
             let mut script = Script::checking_in(Invariant::QuorumCommits, |scenario| {
