@@ -18,6 +18,10 @@ use crate::record::cluster_state::with_cluster_state;
 use crate::setup::deadline::Deadline;
 use gamekeeper_reports::rundir::{Evidence, seconds};
 
+/// The elections within which a healthy quorum commits: one for itself, and one for the attempts of
+/// unhealthy servers, which can win while the healthy ones have penalties.
+const ELECTIONS_MAX: u64 = 2;
+
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
 /// first attempt may be abandoned, and the suspicion before it and the commit take two each.
 const ROUND_TRIPS_PER_COMMIT_MAX: u64 = 24;
@@ -74,12 +78,12 @@ impl QuorumCommits {
             };
             let what = format!("from {from} to {to} nothing was committed, although {reason}");
             let deadline = Deadline::after("the last progress or fault", since_ns);
-            let deadline = health.bounds.plus_elections(deadline, 1);
+            let deadline = health.bounds.plus_elections(deadline, ELECTIONS_MAX);
             let records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
             with_cluster_state(records, model, &[])
         };
         let exemptions = exemptions | health.bounds.progress_exemption();
-        let is_in_time = now_ns - since_ns < health.bounds.election_ns;
+        let is_in_time = now_ns - since_ns < ELECTIONS_MAX * health.bounds.election_ns;
         findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
     }
 
