@@ -34,6 +34,16 @@ pub enum Contact {
     Suspected,
 }
 
+/// The circumstances in which a learner leaves its leader.
+#[derive(Clone, Copy, Debug)]
+pub struct Departure {
+    pub leader: ProcessId,
+    /// True if the other voters leave the leader too.
+    pub is_deposed: bool,
+    /// True if the leader's last ping reported that it had lost its quorum.
+    pub has_lost_quorum: bool,
+}
+
 /// The time since the last heartbeat.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
@@ -55,7 +65,9 @@ struct EndedSilence {
 #[derive(Clone, Copy, Debug)]
 struct AbandonedLeader {
     process: ProcessId,
-    silent_since: Mono,
+    left_at: Mono,
+    /// The length of the silence at `left_at`.
+    silent_ns: u64,
     is_deposed: bool,
 }
 
@@ -172,16 +184,22 @@ impl FailureDetector {
         self.contact = Contact::Live;
     }
 
-    /// Like [`FailureDetector::stop`], for a learner that leaves `leader`. `is_deposed` is true if the
-    /// other voters leave it too.
-    pub fn abandon(&mut self, leader: ProcessId, is_deposed: bool, now: Mono) {
+    /// Like [`FailureDetector::stop`], for a learner that leaves its leader.
+    pub fn abandon(&mut self, departure: Departure, now: Mono) {
         if let Some(silence) = self.silence
             && self.contact != Contact::Live
         {
+            let mut silent_ns = self.length_ns(&silence, now);
+            // The leader's quorum was silent for a leader timeout before the heartbeats stopped. If the
+            // fault returns and cuts off the next leader, this server observes all of it.
+            if departure.has_lost_quorum {
+                silent_ns += self.timeout_ns_min;
+            }
             self.abandoned = Some(AbandonedLeader {
-                process: leader,
-                silent_since: Mono(now.0 - self.length_ns(&silence, now)),
-                is_deposed,
+                process: departure.leader,
+                left_at: now,
+                silent_ns,
+                is_deposed: departure.is_deposed,
             });
         }
         self.stop();
@@ -191,7 +209,7 @@ impl FailureDetector {
     /// only slow. Without this rule, silences that cause elections would never raise the timeout.
     pub fn record_status(&mut self, sender: ProcessId, now: Mono) {
         if let Some(leader) = self.abandoned.take_if(|leader| leader.process == sender) {
-            let length_ns = now.0 - leader.silent_since.0;
+            let length_ns = leader.silent_ns + (now.0 - leader.left_at.0);
             self.record_ended(length_ns, now);
             if leader.is_deposed && length_ns < self.timeout_ns_max {
                 self.misjudged_until = now.plus_ms(self.memory_ms);

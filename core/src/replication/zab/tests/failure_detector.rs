@@ -4,7 +4,7 @@ use super::cluster::TestCluster;
 use crate::base::time::NS_PER_MS;
 use crate::base::{Mono, ProcessId};
 use crate::replication::zab::ZabConfig;
-use crate::replication::zab::liveness::failure_detector::{Contact, FailureDetector};
+use crate::replication::zab::liveness::failure_detector::{Contact, Departure, FailureDetector};
 
 /// A detector with a leader timeout of 1 s, a `syncLimit` of 10 s and a ping every 200 ms.
 struct Watch {
@@ -43,6 +43,16 @@ impl Watch {
             self.detector.poll(self.heard_at, at);
         }
         self.detector.contact()
+    }
+
+    /// Leaves a deposed leader.
+    fn abandon(&mut self, leader: ProcessId, has_lost_quorum: bool) {
+        let departure = Departure {
+            leader,
+            is_deposed: true,
+            has_lost_quorum,
+        };
+        self.detector.abandon(departure, self.now);
     }
 
     /// Ends silences of these lengths, and returns the timeout.
@@ -117,7 +127,7 @@ fn an_abandoned_leader_raises_the_timeout_only_if_it_was_silent_and_returns() {
     let timeout_ms = |silent_ms, sender| {
         let mut watch = Watch::new();
         watch.wait(silent_ms);
-        watch.detector.abandon(leader, true, watch.now);
+        watch.abandon(leader, false);
         watch.wait(1_000);
         watch.detector.record_status(sender, watch.now);
         watch.detector.timeout_ms(watch.now)
@@ -125,4 +135,14 @@ fn an_abandoned_leader_raises_the_timeout_only_if_it_was_silent_and_returns() {
     assert_eq!(timeout_ms(1_000, leader), 6_000);
     assert_eq!(timeout_ms(1_000, ProcessId::new(2)), 1_000);
     assert_eq!(timeout_ms(100, leader), 1_000);
+}
+
+#[test]
+fn the_silence_of_an_abandoned_leader_includes_that_of_its_quorum() {
+    let leader = ProcessId::new(1);
+    let mut watch = Watch::new();
+    watch.wait(1_000);
+    watch.abandon(leader, true);
+    watch.detector.record_status(leader, watch.now);
+    assert_eq!(watch.detector.timeout_ms(watch.now), 6_000);
 }
