@@ -65,9 +65,9 @@ struct EndedSilence {
 #[derive(Clone, Copy, Debug)]
 struct AbandonedLeader {
     process: ProcessId,
-    left_at: Mono,
-    /// The length of the silence at `left_at`.
-    silent_ns: u64,
+    silent_since: Mono,
+    /// For how long the leader's quorum had been silent before that.
+    unobserved_ns: u64,
     is_deposed: bool,
 }
 
@@ -156,7 +156,7 @@ impl FailureDetector {
             Some(old) if old.heard_at < heard_at => {
                 let total_ns = self.length_ns(&old, now);
                 let since_ns = total_ns.min(now.0 - heard_at.0);
-                self.record_ended(total_ns - since_ns, now);
+                self.record_ended(total_ns - since_ns, 0, now);
                 self.begin_silence(heard_at, since_ns, now)
             }
             Some(old) => Silence {
@@ -189,16 +189,17 @@ impl FailureDetector {
         if let Some(silence) = self.silence
             && self.contact != Contact::Live
         {
-            let mut silent_ns = self.length_ns(&silence, now);
             // The leader's quorum was silent for a leader timeout before the heartbeats stopped. If the
             // fault returns and cuts off the next leader, this server observes all of it.
-            if departure.has_lost_quorum {
-                silent_ns += self.timeout_ns_min;
-            }
+            let unobserved_ns = if departure.has_lost_quorum {
+                self.timeout_ns_min
+            } else {
+                0
+            };
             self.abandoned = Some(AbandonedLeader {
                 process: departure.leader,
-                left_at: now,
-                silent_ns,
+                silent_since: Mono(now.0 - self.length_ns(&silence, now)),
+                unobserved_ns,
                 is_deposed: departure.is_deposed,
             });
         }
@@ -209,17 +210,18 @@ impl FailureDetector {
     /// only slow. Without this rule, silences that cause elections would never raise the timeout.
     pub fn record_status(&mut self, sender: ProcessId, now: Mono) {
         if let Some(leader) = self.abandoned.take_if(|leader| leader.process == sender) {
-            let length_ns = leader.silent_ns + (now.0 - leader.left_at.0);
-            self.record_ended(length_ns, now);
+            let length_ns = now.0 - leader.silent_since.0;
+            self.record_ended(length_ns, leader.unobserved_ns, now);
             if leader.is_deposed && length_ns < self.timeout_ns_max {
                 self.misjudged_until = now.plus_ms(self.memory_ms);
             }
         }
     }
 
-    fn record_ended(&mut self, length_ns: u64, now: Mono) {
+    fn record_ended(&mut self, observed_ns: u64, unobserved_ns: u64, now: Mono) {
+        let length_ns = observed_ns + unobserved_ns;
         // A silence that no timeout would have tolerated is no reason to delay the next failover.
-        if self.timeout_ns_min < TOLERANCE * length_ns && length_ns < self.timeout_ns_max {
+        if self.timeout_ns_min < TOLERANCE * length_ns && observed_ns < self.timeout_ns_max {
             self.ended
                 .retain(|older| older.length_ns > length_ns && now < older.forget_at);
             self.ended.push_back(EndedSilence {

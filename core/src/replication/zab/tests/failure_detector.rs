@@ -140,9 +140,14 @@ fn an_abandoned_leader_raises_the_timeout_only_if_it_was_silent_and_returns() {
 #[test]
 fn the_silence_of_an_abandoned_leader_includes_that_of_its_quorum() {
     let leader = ProcessId::new(1);
-    let mut watch = Watch::new();
-    watch.wait(1_000);
-    watch.abandon(leader, true);
-    watch.detector.record_status(leader, watch.now);
-    assert_eq!(watch.detector.timeout_ms(watch.now), 6_000);
+    let timeout_ms = |silent_ms| {
+        let mut watch = Watch::new();
+        watch.wait(silent_ms);
+        watch.abandon(leader, true);
+        watch.detector.record_status(leader, watch.now);
+        watch.detector.timeout_ms(watch.now)
+    };
+    assert_eq!(timeout_ms(1_000), 6_000);
+    assert_eq!(timeout_ms(9_500), 10_000);
+    assert_eq!(timeout_ms(10_000), 1_000);
 }
