@@ -119,8 +119,9 @@ impl StableRoles {
                 .is_some_and(is_old)
                 && model.is_healthy_pair(id, leader)
         };
-        let is_planned =
-            !is_old(health.stability.planned_ns) || !model.deployment().desired.contains(id);
+        // A removed server serves only while some connected member's file lists it, even if the
+        // operator wants it back.
+        let is_planned = !is_old(health.stability.planned_ns) || !model.voters().is_member(id);
         let is_supported = is_steady(id) && is_steady(leader) && health.quorum.is_met(is_steady);
         health.bounds.timing_exemption()
             | Exemption::RecentFault.when(!is_supported)
@@ -223,6 +224,24 @@ mod tests {
             script.event(3, Event::EpochAccepted(Epoch(2)));
         });
         script.assert_exempt(Invariant::StableRoles, Exemption::LaterEpoch);
+    }
+
+    #[test]
+    fn the_configuration_decides_who_is_a_member_and_not_the_operator() {
+        let after_removal = |id| {
+            leave(id, |script| {
+                script.world.is_operator_busy = true;
+                let zxid = z(1, 1);
+                script.event(1, proposed(zxid, 7));
+                script.events(1, [configured(zxid, &[1, 2]), delivered(zxid, 7)]);
+                script.deploy(|deployment| {
+                    deployment.desired.voters = [1, 3].map(ServerId).into();
+                });
+                script.wait_s(30);
+            })
+        };
+        after_removal(3).assert_exempt(Invariant::StableRoles, Exemption::PlannedRoleChange);
+        after_removal(2).assert_violates(Invariant::StableRoles);
     }
 
     #[test]
