@@ -86,7 +86,14 @@ impl ClientSockets {
             }),
             Fact::Response { conn, frame, .. } => {
                 self.response_bytes_max = self.response_bytes_max.max(frame.bytes.len());
-                self.update_conn(conn, |socket| socket.output.stage(frame.bytes.len()));
+                // The state machine still answers the requests that were pending when the connection
+                // ended. Those responses are discarded, even while the socket sends earlier ones.
+                let is_discarded = connections
+                    .get(conn)
+                    .is_some_and(|connection| connection.is_closed);
+                if !is_discarded {
+                    self.update_conn(conn, |socket| socket.output.stage(frame.bytes.len()));
+                }
             }
             Fact::Output(_, &Output::ClientGate { conn, .. }) => {
                 self.update_conn(conn, |socket| socket.output.was_blocked = true)

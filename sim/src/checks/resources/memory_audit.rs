@@ -327,6 +327,21 @@ mod tests {
     }
 
     #[test]
+    fn a_closed_connection_is_charged_only_for_its_earlier_output() {
+        let mut script = small_pool(Invariant::MemoryCharged);
+        let conn = add_client(&mut script);
+        script.emit(1, &[response(conn, 10 * KIB)]);
+        let mut charge = charge_client(&script, conn, Use::Responses, 10 * KIB);
+        script.step(1, Input::ClientClosed { conn }, &[]);
+        script.emit(1, &[response(conn, 10 * KIB)]);
+        audit(&mut script);
+        script.assert_holds(Invariant::MemoryCharged);
+        charge.set(9 * KIB);
+        audit(&mut script);
+        assert_reports(&script, Invariant::MemoryCharged, "the output of");
+    }
+
+    #[test]
     fn a_charge_for_requests_belongs_to_a_connection() {
         let mut script = small_pool(Invariant::MemoryCharged);
         audit(&mut script);
