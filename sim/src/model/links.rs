@@ -14,8 +14,9 @@ pub struct Link {
     pub is_closed: bool,
     /// The link connects a learner with its leader.
     replicates: bool,
-    /// The last status that has arrived.
+    /// The last status that has arrived, and when.
     pub status: Option<LinkMessage>,
+    status_ns: Option<u64>,
     /// The address, if this process has dialled the link.
     address: Option<Arc<str>>,
 }
@@ -28,6 +29,7 @@ impl Link {
             is_closed: false,
             replicates: false,
             status: None,
+            status_ns: None,
             address,
         }
     }
@@ -77,6 +79,20 @@ impl Links {
         self.heard_ns.get(&peer).is_some_and(|ns| *ns >= since_ns)
     }
 
+    /// True if both election links to `peer`, the dialled and the accepted one, are open and have
+    /// delivered a status at or after this time.
+    pub fn is_connected(&self, peer: ServerId, since_ns: u64) -> bool {
+        let has_link = |is_dialled| {
+            self.all.iter().any(|(id, link)| {
+                id.is_dialled() == is_dialled
+                    && link.peer == peer
+                    && link.is_open()
+                    && link.status_ns >= Some(since_ns)
+            })
+        };
+        has_link(true) && has_link(false)
+    }
+
     #[inline(always)]
     pub(super) fn apply(&mut self, seen: &Observation<'_>) {
         if let Fact::Received { link, .. } | Fact::Input(&Input::LinkActive { link }) = seen.fact
@@ -110,6 +126,7 @@ impl Links {
             Fact::Received { link, message, .. } if message.is(MessageKind::Status) => {
                 if let Some(link) = self.all.get_mut(&link) {
                     link.status = Some(message.clone());
+                    link.status_ns = Some(seen.at_ns);
                 }
             }
             Fact::Input(Input::LinkDown { link }) | Fact::Output(_, Output::LinkClose { link }) => {

@@ -1,5 +1,5 @@
 //! `TimelyFailover`: if the leader of an episode crashes, freezes or is isolated while the other running
-//! voters are a synchronised quorum, a new leader commits within a few leader timeouts.
+//! voters are a connected, synchronised quorum, a new leader commits within a few leader timeouts.
 //!
 //! Each such fault is one occasion. Earlier delays or restarts of one voter of that quorum are no excuse.
 
@@ -98,9 +98,17 @@ impl Failover {
         let is_calm = |id| voters.contains(&id) && recovered_ns(id).is_none();
         let quorum = &model.health().quorum;
         let completes_quorum = |recent: &ServerId| quorum.is_met(|id| id == *recent || is_calm(id));
+        // Each link recovers from a partition on its own, with the next retransmission of TCP.
+        let has_reconnected = |id: ServerId, peer: ServerId| {
+            let links = &model.server(id).process.links;
+            let since_ns = recovered_ns(id).max(recovered_ns(peer));
+            since_ns.is_none_or(|since_ns| links.is_connected(peer, since_ns))
+        };
         let is_ready = |id: &ServerId| {
             let voter = model.server(*id);
+            let mut peers = voters.iter().filter(|peer| *peer != id);
             self.has_caught_up(voter, recovered_ns(*id).unwrap_or(0), model)
+                && peers.all(|peer| has_reconnected(*id, *peer))
                 && !may_have_penalty(voter, failure.start_ns, model)
         };
         Exemption::OverlappingFaults.when(!earlier.iter().all(spares_leaders))
@@ -175,8 +183,11 @@ mod tests {
     use super::*;
     use crate::checks::promises::testing::settled_episode;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::Event;
     use gamekeeper_core::base::event::Role;
+    use gamekeeper_core::base::{Event, LinkId, LinkKind};
+    use gamekeeper_core::replication::zab::status::PeerState;
+    use gamekeeper_core::replication::zab::wire;
+    use gamekeeper_core::server::Input;
     use gamekeeper_runner::plan::{KillMode, Target};
 
     fn settled(voters: u16) -> Script {
@@ -190,6 +201,30 @@ mod tests {
         }
         let target = Target::Leader;
         script.inject(1, Fault::Pause { target }, for_s);
+    }
+
+    /// The ends of the election links between servers 2 and 3: the server, its peer and the link.
+    const ELECTION_LINKS: [(u16, u16, LinkId); 4] = [
+        (2, 3, LinkId(10)),
+        (2, 3, LinkId::dialled(10)),
+        (3, 2, LinkId(10)),
+        (3, 2, LinkId::dialled(10)),
+    ];
+
+    /// Delivers a status on each of these links.
+    fn connect(script: &mut Script, links: &[(u16, u16, LinkId)]) {
+        for &(id, peer, link) in links {
+            let up = Input::LinkUp {
+                link,
+                peer: ServerId(peer),
+                kind: LinkKind::Election,
+                remote: ([10, 0, 0, 1], 3888).into(),
+            };
+            script.step(id, up, &[]);
+            let leader = ServerId(1);
+            let message = wire::encode(&status_of(peer, PeerState::Following { leader }));
+            script.step(id, Input::LinkMessage { link, message }, &[]);
+        }
     }
 
     fn replace_leader(mut script: Script, after_s: u64) -> Script {
@@ -206,6 +241,7 @@ mod tests {
             script.isolate_for_s(*id, 2);
         }
         script.wait_s(3);
+        connect(&mut script, &ELECTION_LINKS);
         freeze_leader(&mut script, &[2, 3], 60);
         replace_leader(script, after_s)
     }
@@ -225,9 +261,26 @@ mod tests {
         let mut script = settled(3);
         script.hear(2, 1);
         script.isolate_for_s(2, 2);
-        script.wait_s(1);
+        script.wait_s(3);
+        connect(&mut script, &ELECTION_LINKS);
         freeze_leader(&mut script, &[3], 60);
         replace_leader(script, 5).assert_exempt(Invariant::TimelyFailover, Exemption::RecentFault);
+    }
+
+    #[test]
+    fn every_election_link_of_a_follower_must_have_recovered_from_its_fault() {
+        for silent in ELECTION_LINKS {
+            let mut script = settled(3);
+            connect(&mut script, &ELECTION_LINKS);
+            script.isolate_for_s(2, 2);
+            script.wait_s(3);
+            let mut recovered = ELECTION_LINKS.to_vec();
+            recovered.retain(|link| *link != silent);
+            connect(&mut script, &recovered);
+            freeze_leader(&mut script, &[2, 3], 60);
+            replace_leader(script, 5)
+                .assert_exempt(Invariant::TimelyFailover, Exemption::RecentFault);
+        }
     }
 
     #[test]
