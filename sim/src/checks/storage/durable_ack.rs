@@ -2,7 +2,8 @@
 //! acknowledging server's log or snapshot after every recovery.
 //!
 //! No leader truncates a delivered transaction, so it can only be missing if it was not durable
-//! when it was acknowledged. Transactions that were never delivered may be truncated.
+//! when it was acknowledged. A transaction that is not delivered yet may be truncated, even if another
+//! leader delivers it later.
 //!
 //! A server whose recovery reports corruption is exempt if it has a new incarnation, which does not vote.
 
@@ -16,7 +17,8 @@ use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::source::EventSource;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Event, Incarnation, ServerId, Zxid};
+use gamekeeper_core::base::{Event, Incarnation, Probe, ServerId, Zxid};
+use gamekeeper_core::replication::zab::message::Message;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ struct DurableAck {
     acked: BTreeMap<ServerId, (Zxid, EventSource)>,
     /// The same for the disks that were replaced, until their servers recover.
     replaced: BTreeMap<ServerId, (Zxid, EventSource)>,
+    /// The zxid after which a leader last told each server to truncate its log.
+    truncation_points: BTreeMap<ServerId, Zxid>,
     /// The incarnation at each server's last recovery.
     incarnations: BTreeMap<ServerId, Incarnation>,
 }
@@ -33,9 +37,9 @@ inventory::submit!(
     Registration::new::<DurableAck>(
         &[Invariant::DurableAck],
         Lifetime::Ensemble,
-        &[FactKind::Event, FactKind::DiskReplaced]
+        &[FactKind::Event, FactKind::Received, FactKind::DiskReplaced]
     )
-    .with_topics(&[Topic::Acked])
+    .with_topics(&[Topic::Acked, Topic::Probe])
 );
 
 impl Check for DurableAck {
@@ -47,6 +51,14 @@ impl Check for DurableAck {
                 if zxid > acked.0 {
                     *acked = (zxid, by);
                 }
+            }
+            Fact::Received { message, .. } => {
+                if let Some(&Message::Trunc { after }) = message.control() {
+                    self.truncation_points.insert(seen.server(), after);
+                }
+            }
+            Fact::Event(Event::Probe(Probe::LogTruncated)) => {
+                self.begin_truncation(seen.server(), model.ensemble(seen))
             }
             Fact::Event(&Event::Truncated { zxid }) => {
                 if let Some((acked, _)) = self.acked.get_mut(&seen.server()) {
@@ -67,6 +79,18 @@ impl Check for DurableAck {
 }
 
 impl DurableAck {
+    /// Releases the undelivered transactions that the server has begun to truncate. After a crash they
+    /// may be gone, although the truncation was never reported as complete.
+    fn begin_truncation(&mut self, server: ServerId, ensemble: &Ensemble) {
+        if let Some(after) = self.truncation_points.remove(&server)
+            && let Some((acked, _)) = self.acked.get_mut(&server)
+            && after < *acked
+        {
+            let delivered = ensemble.delivered.last_of(Zxid(after.0 + 1)..=*acked);
+            *acked = delivered.unwrap_or(after);
+        }
+    }
+
     fn check_recovery(
         &mut self,
         by: EventSource,
@@ -125,6 +149,27 @@ mod tests {
     fn only_undelivered_transactions_may_be_gone_after_recovery() {
         loses_an_entry(z(1, 2), DiskCondition::Intact, 1).assert_holds(Invariant::DurableAck);
         loses_an_entry(z(1, 3), DiskCondition::Intact, 1).assert_violates(Invariant::DurableAck);
+    }
+
+    #[test]
+    fn interrupted_truncation_may_remove_only_what_was_undelivered_and_after_its_point() {
+        let recover = |delivered_before: Zxid, has_begun: bool, last: Zxid| {
+            let mut script = Script::checking(Invariant::DurableAck);
+            script.event(1, acked(z(1, 3)));
+            script.event(2, delivered(delivered_before, 0));
+            script.link(1, 3);
+            script.receive(1, 3, &Message::Trunc { after: z(1, 2) });
+            if has_begun {
+                script.event(1, Event::Probe(Probe::LogTruncated));
+            }
+            script.event(2, delivered(z(1, 3), 0));
+            script.recover(1, |found| found.last = last);
+            script
+        };
+        recover(z(1, 2), true, z(1, 2)).assert_holds(Invariant::DurableAck);
+        recover(z(1, 2), false, z(1, 2)).assert_violates(Invariant::DurableAck);
+        recover(z(1, 2), true, z(1, 1)).assert_violates(Invariant::DurableAck);
+        recover(z(1, 3), true, z(1, 2)).assert_violates(Invariant::DurableAck);
     }
 
     #[test]
