@@ -23,8 +23,9 @@ python3 -c 'import ensurepip' 2> /dev/null || missing+=(python3-venv)
 [ ${#missing[@]} = 0 ] || { apt-get -q update; apt-get -qy --no-install-recommends install "${missing[@]}"; } > /dev/null
 python3 -m venv "$target/clients"
 pip=("$target/clients/bin/pip" install -q --disable-pip-version-check)
+# kazoo's tests need X509Extension, which pyOpenSSL 26.2 has removed.
 "${pip[@]}" kazoo==2.11.0 pure-sasl==0.6.2 pytest==9.2.0 pytest-timeout==2.4.0 pytest-xdist==3.9.0 \
-  gevent==26.9.0 eventlet==0.41.4 objgraph==3.7.0 pyopenssl==24.3.0 \
+  gevent==26.9.0 eventlet==0.41.4 objgraph==3.7.0 pyopenssl==26.1.0 \
   javaobj-py3==0.6.1 pyasn1-modules==0.4.2 pycryptodomex==3.24.2 pyyaml==6.0.5
 "${pip[@]}" --no-deps pyjks==20.0.0 # its dependency twofish needs a C compiler and is not used
 [ -e "$node" ] || npm install -s --no-audit --no-fund --prefix "$target/clients" node-zookeeper-client@1.1.3
