@@ -99,6 +99,7 @@ mod tests {
             signature: signature.into(),
             position: None,
             verdict: "invalid".into(),
+            service_level: None,
             count: 1,
             seeds: vec![1],
             is_trial: false,

@@ -45,6 +45,9 @@ pub struct Failure {
     pub position: Option<String>,
     /// `invalid`, `unknown` or `vacuous`.
     pub verdict: String,
+    /// The name of the service level that the runs have missed, if that is their only failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_level: Option<String>,
     pub count: u64,
     /// The smallest seeds, sorted.
     pub seeds: Vec<u64>,
@@ -642,6 +645,7 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
         heading: choose_heading(&identity, &first.outcome),
         position: identity.symptom.position(),
         verdict: verdict.into(),
+        service_level: first.outcome.verdict.missed_service_level().map(Into::into),
         advice: is_unknown.then(|| advise_on_constant_failure(first)),
         count: runs.len() as u64,
         seeds,
@@ -935,6 +939,9 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} x {}", self.count, self.signature)?;
         writeln!(f, "           {}s {:?}", self.unit(), self.seeds)?;
+        if self.service_level.is_some() {
+            writeln!(f, "           a missed service level; no rule is broken")?;
+        }
         if let Some(position) = &self.position {
             writeln!(f, "           at {position}")?;
         }

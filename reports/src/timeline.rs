@@ -428,7 +428,10 @@ pub fn choose(run: &Run, all: &[TimelineEntry]) -> Vec<usize> {
     if run.outcome.evidence().is_empty() {
         return Vec::new();
     }
-    // A verdict that cites no event was reached at the end of the run.
+    // What follows a missed service level cannot explain it.
+    let missed_ns = run.outcome.missed_ns.unwrap_or(u64::MAX);
+    let all = &all[..all.partition_point(|entry| entry.time <= missed_ns)];
+    // A verdict that cites no event was reached after all of these.
     let cites_event = run
         .outcome
         .citations()

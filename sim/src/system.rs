@@ -314,7 +314,7 @@ impl System for Gamekeeper {
     }
 
     fn violation_ns(&self, outcome: &Outcome) -> Option<u64> {
-        // The checker finds a violation in the history only after the run. Other checks end the run.
+        // The checker finds a violation in the history only after the run.
         let last_ns = outcome
             .citations()
             .filter(|citation| {
@@ -329,7 +329,7 @@ impl System for Gamekeeper {
             .map(|citation| citation.time)
             .max();
         matches!(outcome.verdict, Verdict::Invalid { .. })
-            .then(|| last_ns.unwrap_or(outcome.virtual_ns))
+            .then(|| last_ns.unwrap_or(outcome.failed_ns()))
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Gamekeeper>) {

@@ -89,10 +89,11 @@ impl Violation {
         } else {
             violation.links = link_cycle(&cycle);
         }
+        let until = run.outcome.missed_ns.unwrap_or(lanes.end);
         violation.stall = run
             .outcome
             .stall_ns()
-            .map(|from| Interval::new(from, lanes.end, format!("stalled since {}", seconds(from))));
+            .map(|from| Interval::new(from, until, format!("stalled since {}", seconds(from))));
         violation.window = violation.choose_window(lanes);
         violation
     }

@@ -23,6 +23,9 @@ pub enum Verdict {
         #[serde(flatten, with = "super::evidence")]
         records: Vec<Evidence>,
         symptom: Symptom,
+        /// Whether the property is a service level, which is reported only if nothing else has failed.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_service_level: bool,
     },
     /// The run reached a limit of the simulator or the checker before any violation.
     Unknown { why: String },
@@ -33,8 +36,7 @@ pub enum Verdict {
 impl Verdict {
     /// A violation whose symptom is the [signature](Evidence::signature) of the first record.
     pub fn invalid(property: impl Into<String>, records: Vec<Evidence>) -> Verdict {
-        let text = records.first().map(Evidence::signature).unwrap_or_default();
-        Verdict::with_symptom(property, Symptom::Message { text }, records)
+        Verdict::with_symptom(property, symptom_of(&records), records)
     }
 
     /// A violation with a more specific symptom than its first record.
@@ -47,6 +49,29 @@ impl Verdict {
             property: property.into(),
             records,
             symptom,
+            is_service_level: false,
+        }
+    }
+
+    /// Like [`Verdict::invalid`], for a run whose only failure is a missed service level.
+    pub fn missed(service_level: impl Into<String>, records: Vec<Evidence>) -> Verdict {
+        Verdict::Invalid {
+            property: service_level.into(),
+            symptom: symptom_of(&records),
+            records,
+            is_service_level: true,
+        }
+    }
+
+    /// The service level that the run has missed, if that is its only failure.
+    pub fn missed_service_level(&self) -> Option<&str> {
+        match self {
+            Verdict::Invalid {
+                property,
+                is_service_level: true,
+                ..
+            } => Some(property),
+            _ => None,
         }
     }
 
@@ -96,6 +121,11 @@ impl Verdict {
         self.identity()
             .map_or("valid".into(), |identity| identity.to_string())
     }
+}
+
+fn symptom_of(records: &[Evidence]) -> Symptom {
+    let text = records.first().map(Evidence::signature).unwrap_or_default();
+    Symptom::Message { text }
 }
 
 impl Default for Verdict {
@@ -235,6 +265,9 @@ pub struct Outcome {
     pub virtual_ns: u64,
     /// Duration of the phase with faults, in virtual time.
     pub faults_ns: u64,
+    /// The virtual time at which the run missed the service level of its verdict. The run has continued.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed_ns: Option<u64>,
     pub elections: u64,
     /// Server processes that ended, for any reason: killed by a fault, halted, or stopped.
     pub crashes: u64,
@@ -409,6 +442,11 @@ impl Outcome {
         self.evidence().iter().filter_map(|evidence| evidence.cites)
     }
 
+    /// The virtual time at which the failure was found.
+    pub fn failed_ns(&self) -> u64 {
+        self.missed_ns.unwrap_or(self.virtual_ns)
+    }
+
     /// For a liveness failure, when the stall began, in nanoseconds.
     pub fn stall_ns(&self) -> Option<u64> {
         Some(
@@ -470,6 +508,10 @@ impl Outcome {
         if let Verdict::Invalid { symptom, .. } = &self.verdict {
             line("symptom", &symptom.to_string());
             line("", "A sweep groups its failures by their symptom.");
+        }
+        if let Some(name) = self.verdict.missed_service_level() {
+            let what = format!("the service level {name}; the run continued, and broke no rule");
+            line("missed", &what);
         }
         if let Some(name) = &self.known {
             line("known", name);
@@ -638,6 +680,22 @@ mod tests {
             assert!(text.contains(&format!("\"{key}\":")), "{key}: {text}");
         }
         assert_eq!(serde_json::from_str::<Outcome>(&text).unwrap(), outcome);
+    }
+
+    #[test]
+    fn only_a_missed_service_level_is_marked() {
+        let mut outcome = Outcome::new(7);
+        for (verdict, name) in [
+            (Verdict::invalid("Late", Vec::new()), None),
+            (Verdict::missed("Late", Vec::new()), Some("Late")),
+        ] {
+            outcome.verdict = verdict;
+            let text = outcome.to_json();
+            assert_eq!(text.contains("is_service_level"), name.is_some(), "{text}");
+            let read: Outcome = serde_json::from_str(&text).unwrap();
+            assert_eq!(read.verdict.missed_service_level(), name);
+            assert_eq!(read.verdict.exit_code(), 1);
+        }
     }
 
     #[test]

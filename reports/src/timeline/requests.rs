@@ -126,7 +126,7 @@ fn stand_in(run: &Run, name: RequestName, evidence: &Evidence) -> Option<Timelin
         .iter()
         .rfind(|record| record.kind == connected)?;
     let cited = run.outcome.citations().map(|citation| citation.time).max();
-    let time = cited.unwrap_or(run.outcome.virtual_ns);
+    let time = cited.unwrap_or(run.outcome.failed_ns());
     Some(TimelineEntry::of_evidence(
         time,
         Actor::Client(client.process),

@@ -95,11 +95,12 @@ impl Dispatcher {
             return;
         }
         findings.set_standing(Standing {
+            at_ns: seen.at_ns,
             is_rolled_back: model.is_rolled_back(),
             is_in_other_ensemble: model.is_in_other_ensemble(by.server),
         });
         // The checks of an ensemble build on a history that has been correct so far.
-        let ensemble = if findings.violation().is_none() {
+        let ensemble = if findings.broken_rule().is_none() {
             model.ensembles().id_of(by.server)
         } else {
             None
@@ -125,6 +126,7 @@ impl Dispatcher {
     /// Dispatches a fact about the run.
     fn broadcast(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         findings.set_standing(Standing {
+            at_ns: seen.at_ns,
             is_rolled_back: model.is_rolled_back(),
             is_in_other_ensemble: false,
         });

@@ -1,4 +1,5 @@
-//! The first violation of a run, and how often each invariant was evaluated or exempt.
+//! The first broken rule of a run, its first missed service level, and how often each invariant was
+//! evaluated or exempt.
 //!
 //! An *occasion* is a moment at which a wrong server could violate an invariant. It counts as exempt
 //! if an exemption applies, whether or not the requirement holds, and as evaluated otherwise. An
@@ -16,6 +17,8 @@ use strum::VariantArray;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
     pub invariant: Invariant,
+    /// When the check has found it.
+    pub at_ns: u64,
     pub grounds: Grounds,
 }
 
@@ -42,9 +45,10 @@ impl From<Evidence> for Grounds {
     }
 }
 
-/// The facts that decide whether an occasion is within an invariant's [`Scope`].
+/// The time of an occasion, and the facts that decide whether it is within an invariant's [`Scope`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Standing {
+    pub at_ns: u64,
     /// Some disk has been rolled back or cloned.
     pub is_rolled_back: bool,
     /// The observed server belongs to an ensemble that clients do not use.
@@ -62,7 +66,8 @@ pub struct Findings {
     /// Indexed by the invariant.
     counts: Vec<Counts>,
     standing: Standing,
-    violation: Option<Violation>,
+    broken_rule: Option<Violation>,
+    missed_service_level: Option<Violation>,
     probes: BTreeMap<MemoryProbe, u64>,
 }
 
@@ -75,7 +80,8 @@ impl Default for Findings {
         Findings {
             counts: vec![none; Invariant::ALL.len()],
             standing: Standing::default(),
-            violation: None,
+            broken_rule: None,
+            missed_service_level: None,
             probes: BTreeMap::new(),
         }
     }
@@ -122,10 +128,19 @@ impl Findings {
             return;
         }
         counts.evaluated += 1;
-        if !holds && self.violation.is_none() {
-            let grounds = grounds().into();
-            self.violation = Some(Violation { invariant, grounds });
+        if holds {
+            return;
         }
+        let first = if invariant.is_service_level() {
+            &mut self.missed_service_level
+        } else {
+            &mut self.broken_rule
+        };
+        first.get_or_insert_with(|| Violation {
+            invariant,
+            at_ns: self.standing.at_ns,
+            grounds: grounds().into(),
+        });
     }
 
     /// Like [`Findings::require`], for a check that has searched for a counterexample.
@@ -164,8 +179,12 @@ impl Findings {
     }
 
     #[inline]
-    pub fn violation(&self) -> Option<&Violation> {
-        self.violation.as_ref()
+    pub fn broken_rule(&self) -> Option<&Violation> {
+        self.broken_rule.as_ref()
+    }
+
+    pub fn missed_service_level(&self) -> Option<&Violation> {
+        self.missed_service_level.as_ref()
     }
 
     /// The counts of the invariants that have had an occasion, by name.

@@ -11,6 +11,29 @@ pub enum Scope {
     ClientsEnsemble,
 }
 
+impl Invariant {
+    /// True for a *service level*: an invariant whose check predicts a deadline or the health of servers,
+    /// so that a rare miss may be the check's mistake. Every other invariant is a *rule*.
+    pub fn is_service_level(self) -> bool {
+        use Invariant::*;
+        matches!(
+            self,
+            ClientReleased
+                | ConnectionKept
+                | LatencyRecovers
+                | LeaderOutlastsDisk
+                | LearnerCatchesUp
+                | NoDisconnect
+                | QuorumCommits
+                | StableRoles
+                | Succession
+                | TimelyExpiry
+                | TimelyFailover
+                | TimelyResponse
+        )
+    }
+}
+
 macro_rules! invariants {
     ($($(#[$attribute:meta])* $name:ident($scope:ident, $requires:literal, $cause:literal),)+) => {
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -50,9 +73,10 @@ macro_rules! invariants {
 
 // Each entry has the scope, the requirement, and the usual cause of a violation.
 //
-// Only the first violation is reported, and the checks of one observation run in this order. Clearer
-// evidence therefore comes first: two transactions at one zxid (`Agreement`) before the gap that follows
-// from them, and the primary orders before `PrefixConsistency`, which cannot say which server is right.
+// Only the first broken rule is reported, or else the first missed service level, and the checks of one
+// observation run in this order. Clearer evidence therefore comes first: two transactions at one zxid
+// (`Agreement`) before the gap that follows from them, and the primary orders before `PrefixConsistency`,
+// which cannot say which server is right.
 invariants! {
     // Ensembles and Zab.
     NoFalseDuplicate(Always, "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),

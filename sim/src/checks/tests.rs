@@ -157,3 +157,14 @@ fn configuration_has_one_form_which_marks_a_voter_that_is_not_admitted() {
     let form = "voters=[1,2 (not admitted),3] observers=[4]";
     assert_eq!(log.matches(form).count(), 2, "{log}");
 }
+
+#[test]
+fn checks_of_safety_guarantees_are_rules() {
+    let guarantees = include_str!("../../../docs/server/guarantees.md");
+    let (_, rest) = guarantees.split_once("\n## Safety\n").unwrap();
+    let (safety, _) = rest.split_once("\n## ").unwrap();
+    for invariant in Invariant::ALL {
+        let is_safety = safety.contains(&format!("`{}`", invariant.name()));
+        assert!(!is_safety || !invariant.is_service_level(), "{invariant:?}");
+    }
+}

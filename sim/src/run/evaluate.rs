@@ -1,11 +1,12 @@
 //! Computes the verdict of a run.
 //!
-//! If there are several failures, the most specific one is reported. A violated invariant comes
-//! first, because it identifies one event. An invalid history comes next, because it identifies
-//! some operations. A liveness failure comes last, because it says only that the cluster did not
-//! recover. A run without a failure is valid if it tested something, and vacuous otherwise.
+//! If there are several failures, the most specific one is reported. A broken rule comes first,
+//! because it identifies one event. An invalid history comes next, because it identifies some
+//! operations, and then `Convergence`, which says only that the cluster did not recover. A missed
+//! service level comes last, so that it hides no other failure. A run without a failure is valid if
+//! it tested something, and vacuous otherwise.
 
-use crate::checks::findings::{Findings, Grounds};
+use crate::checks::findings::{Findings, Grounds, Violation};
 use crate::checks::invariant::Invariant;
 use crate::checks::pipeline::Pipeline;
 use crate::model::client_history::ClientConnections;
@@ -25,7 +26,8 @@ use gamekeeper_runner::Explanation;
 use gamekeeper_workload::ProtocolError;
 use std::collections::BTreeSet;
 
-/// Computes the verdict of a run that ended without a panic, and stores the checker's counts.
+/// Computes the verdict of a run that ended without a panic, apart from its service levels, and stores
+/// the checker's counts.
 pub fn verdict_of(
     pipeline: &mut Pipeline,
     history: &History,
@@ -34,12 +36,12 @@ pub fn verdict_of(
 ) -> Verdict {
     let planned = planned_faults(pipeline.model().scenario());
     let end_ns = outcome.virtual_ns;
-    // Returns the verdict if an invariant is violated, by this fact or before it.
+    // Returns the verdict if a rule is broken, by this fact or before it.
     let mut report = |fact: Fact<'_>| {
-        if pipeline.findings().violation().is_none() {
+        if pipeline.findings().broken_rule().is_none() {
             pipeline.observe(&Observation::at(end_ns, fact));
         }
-        invalid(pipeline.findings(), history)
+        Some(invalid(pipeline.findings().broken_rule()?, history))
     };
     if let Some(invalid) = report(Fact::History(history, &ClientConnections::of(history))) {
         return invalid;
@@ -54,12 +56,10 @@ pub fn verdict_of(
     let otherwise = match checked {
         CheckerVerdict::Invalid(violation) => return violated(history, &violation),
         CheckerVerdict::Unknown(why) => Verdict::Unknown { why },
-        CheckerVerdict::Valid(_) | CheckerVerdict::Malformed { .. } => {
-            report(Fact::HistoryAccepted);
-            vacuous(planned, outcome)
-                .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() })
-        }
+        CheckerVerdict::Valid(_) | CheckerVerdict::Malformed { .. } => vacuous(planned, outcome)
+            .map_or(Verdict::Valid, |why| Verdict::Vacuous { why: why.into() }),
     };
+    report(Fact::HistoryAccepted);
     if let Some(invalid) = report(Fact::ClientsReported(protocol_error)) {
         return invalid;
     }
@@ -148,9 +148,18 @@ pub fn properties() -> Vec<String> {
         .collect()
 }
 
-/// The verdict for the violated invariant, if there is one.
-fn invalid(findings: &Findings, history: &History) -> Option<Verdict> {
-    let violation = findings.violation()?;
+/// Makes the first missed service level the verdict of a run that has no other failure.
+pub fn add_missed_service_level(outcome: &mut Outcome, findings: &Findings, history: &History) {
+    if let Some(missed) = findings.missed_service_level()
+        && !matches!(outcome.verdict, Verdict::Invalid { .. })
+    {
+        outcome.verdict = invalid(missed, history);
+        outcome.missed_ns = Some(missed.at_ns);
+    }
+}
+
+/// The verdict for a violated invariant.
+fn invalid(violation: &Violation, history: &History) -> Verdict {
     let Grounds {
         mut records,
         transaction,
@@ -160,10 +169,11 @@ fn invalid(findings: &Findings, history: &History) -> Option<Verdict> {
             .and_then(|zxid| describe_transaction(history, zxid))
             .map(Evidence::from),
     );
-    Some(match violation.invariant {
+    match violation.invariant {
         Invariant::Convergence => not_converged(&records),
+        invariant if invariant.is_service_level() => Verdict::missed(invariant.name(), records),
         invariant => Verdict::invalid(invariant.name(), records),
-    })
+    }
 }
 
 /// Describes a transaction, if it is in the log of the cluster.
@@ -272,6 +282,30 @@ fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Ver
 mod tests {
     use super::*;
     use gamekeeper_checker::history::Txn;
+
+    #[test]
+    fn missed_service_level_is_reported_only_if_nothing_else_has_failed() {
+        let mut findings = Findings::default();
+        findings.require(Invariant::TimelyExpiry, false, Vec::new);
+        findings.require(Invariant::NoDisconnect, false, Vec::new);
+        assert_eq!(findings.broken_rule(), None);
+        let missed = Verdict::missed("TimelyExpiry", Vec::new());
+        let broken = Verdict::invalid("P5", Vec::new());
+        for (verdict, expected) in [
+            (Verdict::Valid, &missed),
+            (Verdict::default(), &missed),
+            (broken.clone(), &broken),
+        ] {
+            let mut outcome = Outcome::new(1);
+            outcome.verdict = verdict;
+            add_missed_service_level(&mut outcome, &findings, &History::default());
+            assert_eq!(outcome.verdict, *expected);
+        }
+
+        findings.require(Invariant::Agreement, false, Vec::new);
+        let rule = findings.broken_rule().map(|broken| broken.invariant);
+        assert_eq!(rule, Some(Invariant::Agreement));
+    }
 
     #[test]
     fn transaction_description_includes_the_request_and_its_path() {

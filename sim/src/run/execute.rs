@@ -1,7 +1,7 @@
 //! Executes a scenario in the simulated world and collects the result.
 
 use super::conductor::Conductor;
-use super::evaluate::{add_evaluations, find_idle_client, verdict_of};
+use super::evaluate::{add_evaluations, add_missed_service_level, find_idle_client, verdict_of};
 use super::expectations::{Figures, judge};
 use super::hosts::{ClientMain, WorldBuilder};
 use crate::checks::check::Registration;
@@ -158,11 +158,14 @@ fn finished_run(builder: &WorldBuilder, conductor: &Conductor) -> Run {
         outcome.verdict = Verdict::Vacuous { why };
     }
     add_impact(builder, &history, outcome);
+    builder
+        .stream
+        .feed(|pipeline, _| add_missed_service_level(outcome, pipeline.findings(), &history));
     outcome.checker_ns = cpu_ns_in_runtime().saturating_sub(before_ns);
     run
 }
 
-/// Stores what the clients have observed, and judges it if the run has violated nothing else.
+/// Stores what the clients have observed, and judges it if the run has broken no rule.
 fn add_impact(builder: &WorldBuilder, history: &History, outcome: &mut Outcome) {
     let settings = &builder.scenario.settings;
     let connection_waits = builder.recorder.connection_waits();

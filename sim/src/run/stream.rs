@@ -24,7 +24,7 @@ struct Shared {
 }
 
 impl Stream {
-    /// The first violation wakes the conductor through `commands`.
+    /// The first broken rule wakes the conductor through `commands`.
     pub fn new(pipeline: Pipeline, world: World, commands: Commands) -> Stream {
         Stream(Arc::new(Shared {
             pipeline: Mutex::new(pipeline),
@@ -37,9 +37,9 @@ impl Stream {
         ModelGuard(lock(&self.0.pipeline))
     }
 
-    /// All that a run learns from the checks before it has ended.
-    pub fn is_violated(&self) -> bool {
-        lock(&self.0.pipeline).findings().violation().is_some()
+    /// True once a rule is broken, which ends the run.
+    pub fn has_broken_rule(&self) -> bool {
+        lock(&self.0.pipeline).findings().broken_rule().is_some()
     }
 
     /// Reports a fact about the run.
@@ -74,9 +74,9 @@ impl Stream {
     /// Lends the pipeline and the current time, so that many observations take one lock.
     pub fn feed<T>(&self, feed: impl FnOnce(&mut Pipeline, u64) -> T) -> T {
         let mut pipeline = lock(&self.0.pipeline);
-        let was_valid = pipeline.findings().violation().is_none();
+        let was_valid = pipeline.findings().broken_rule().is_none();
         let result = feed(&mut pipeline, self.0.world.now_ns());
-        if was_valid && pipeline.findings().violation().is_some() {
+        if was_valid && pipeline.findings().broken_rule().is_some() {
             self.0.commands.wake_conductor();
         }
         result

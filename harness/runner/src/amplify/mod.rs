@@ -191,6 +191,10 @@ fn shrink<S: System>(
     sampler.begin_stage(SHRINK_PERCENT);
     let system = sampler.system;
     let settle_ms = mutate::settle_ms(system, scenario);
+    // The faults continue after a missed service level.
+    let faults_ns = outcome.missed_ns.map_or(outcome.faults_ns, |missed_ns| {
+        scenario.faults_ns(outcome.waits.to_plan_ns(missed_ns))
+    });
     let run = |it: &Scenario<S::Settings>| sampler.run(it);
     let shrunk = shrink_by(
         system,
@@ -201,7 +205,7 @@ fn shrink<S: System>(
         |_| (),
         |shrinker| {
             shrinker.try_with(|it| {
-                it.end_faults_at(it.phases.faults_ms.min(outcome.faults_ns / NS_PER_MS + 1))
+                it.end_faults_at(it.phases.faults_ms.min(faults_ns / NS_PER_MS + 1))
             });
             loop {
                 let before = shrinker.best().clone();

@@ -489,7 +489,8 @@ impl Script {
     }
 
     pub fn violation(&self) -> Option<&Violation> {
-        self.pipeline.findings().violation()
+        let findings = self.pipeline.findings();
+        findings.broken_rule().or(findings.missed_service_level())
     }
 
     #[track_caller]

@@ -73,7 +73,7 @@ impl Conductor {
             }
             self.run_until(self.world.now_ns() + election_ms / 2 * NS_PER_MS)
                 .await;
-            if self.stream.is_violated() {
+            if self.stream.has_broken_rule() {
                 return false;
             }
         }
@@ -87,7 +87,7 @@ impl Conductor {
             let pause_ms = rng.log_range(election_ms / 20 + 1, election_ms);
             self.run_until(self.world.now_ns() + pause_ms * NS_PER_MS)
                 .await;
-            if self.stream.is_violated() {
+            if self.stream.has_broken_rule() {
                 return false;
             }
         }
@@ -155,7 +155,7 @@ impl Conductor {
             let has_changed_files = self.disk(server).image() != unmounted[index];
             self.stream
                 .report_of(server, Fact::RanWithoutLog { has_changed_files });
-            if self.stream.is_violated() {
+            if self.stream.has_broken_rule() {
                 return false;
             }
             self.cut_power(server, rng);

@@ -160,7 +160,7 @@ impl Conductor {
         }
     }
 
-    /// Runs all phases. Stops early if an invariant is violated.
+    /// Runs all phases. Stops early if a rule is broken.
     pub(super) async fn run(&mut self) {
         for host in self.servers.iter().chain(&self.clients) {
             self.world.start(*host);
@@ -179,7 +179,7 @@ impl Conductor {
         }
         self.may_wait = false;
         self.awaited = None;
-        if self.stream.is_violated() {
+        if self.stream.has_broken_rule() {
             return;
         }
         if !self.run_incident().await {
@@ -324,7 +324,7 @@ impl Conductor {
         let wait_ns = wait_ms * NS_PER_MS;
         let elections = |conductor: &Conductor| conductor.stream.model().ensembles().elections();
         let mut before = None;
-        while before != Some(elections(self)) && !self.stream.is_violated() {
+        while before != Some(elections(self)) && !self.stream.has_broken_rule() {
             before = Some(elections(self));
             self.run_until(self.world.now_ns() + wait_ns).await;
         }
@@ -369,7 +369,7 @@ impl Conductor {
     }
 
     fn has_failed(&self) -> bool {
-        self.has_timed_out || self.stream.is_violated()
+        self.has_timed_out || self.stream.has_broken_rule()
     }
 
     /// The time by which a recovery must be complete that begins now, with `event`.
@@ -378,12 +378,12 @@ impl Conductor {
             .plus_ms("`phases.recovery_ms`", self.scenario.phases.recovery_ms)
     }
 
-    /// Runs until a point in virtual time, or until an invariant is violated.
+    /// Runs until a point in virtual time, or until a rule is broken.
     async fn run_until(&mut self, end_ns: u64) {
         loop {
             self.forward_signals();
             let now_ns = self.world.now_ns();
-            if self.stream.is_violated() || now_ns >= end_ns {
+            if self.stream.has_broken_rule() || now_ns >= end_ns {
                 return;
             }
             self.nemesis.step(now_ns, &mut self.injector);
@@ -523,7 +523,7 @@ impl Conductor {
                 return true;
             }
             let now_ns = self.world.now_ns();
-            if now_ns >= deadline_ns || self.stream.is_violated() {
+            if now_ns >= deadline_ns || self.stream.has_broken_rule() {
                 return false;
             }
             self.run_until((now_ns + TREE_CHECK_MS * NS_PER_MS).min(deadline_ns))
@@ -630,7 +630,7 @@ impl Conductor {
     }
 
     fn time_out(&mut self, what: String, deadline: Deadline) {
-        if self.stream.is_violated() {
+        if self.stream.has_broken_rule() {
             return;
         }
         self.has_timed_out = true;

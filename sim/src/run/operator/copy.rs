@@ -170,7 +170,7 @@ mod tests {
                 assert_eq!(matches!(woken, Either::First(())), is_misdirected);
                 builder
                     .stream
-                    .feed(|pipeline, _| Some(pipeline.findings().violation()?.invariant))
+                    .feed(|pipeline, _| Some(pipeline.findings().broken_rule()?.invariant))
             });
             assert_eq!(
                 found.expect("runs"),
