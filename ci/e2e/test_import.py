@@ -72,7 +72,7 @@ def imported(server, snapshot, name):
         shutil.rmtree(directory, ignore_errors=True)
     shutil.copytree(snapshot.parent, copy, ignore=shutil.ignore_patterns("snapshot.*"))
     shutil.copy(snapshot, copy / name)
-    gamekeeper("import", server.config, "--from", copy)
+    gamekeeper("import", server.config, "--from", copy, "--end-sessions=false")
     return gamekeeper("dump", next((server.data / "gamekeeper").glob("snap.*")))
 
 

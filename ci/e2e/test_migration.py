@@ -46,7 +46,7 @@ def test_migration_round_trip_preserves_everything(ensemble):
             transaction.create("/both", b"1")
             transaction.delete("/many/n1")
         before = tree(client)
-    took = [GAMEKEEPER, "import", new.config, "--from", apache.data]
+    took = [GAMEKEEPER, "import", new.config, "--from", apache.data, "--end-sessions=false"]
     print(subprocess.run(took, check=True, stdout=subprocess.PIPE, text=True).stdout)
     with new.start():
         connected(client)

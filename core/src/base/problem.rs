@@ -9,7 +9,8 @@ use thiserror::Error;
 
 const DUPLICATE_REMEDY: &str = "The directory of the process that you stop may be the last copy of its data. If the \
     ensemble needs that data, put the address of that process into its server.N line in every zoo.cfg instead. \
-    Otherwise save the data with `gamekeeper export`, and give the process its own myid and an empty data directory";
+    Otherwise save the data with `gamekeeper export --allow-outdated`, and give the process its own myid and an empty \
+    data directory";
 
 /// Two running processes with one server id, as a third server sees them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -186,7 +187,7 @@ pub enum Problem {
     #[error(
         "servers {} hold the data of another ensemble, so no data is exchanged with them. Each side may have \
          the last copy of its data. Correct zoo.cfg to keep both. To form one ensemble, save both with `gamekeeper \
-         export`, and then move the data directory away only on the servers whose data is not wanted",
+         export --allow-outdated`, and then move the data directory away only on the servers whose data is not wanted",
         id_list(.0)
     )]
     OtherEnsemble(Vec<ServerId>),
@@ -199,20 +200,21 @@ pub enum Problem {
     #[error(
         "this server is the only voter of its ensemble, but zoo.cfg lists {0}. It does not serve until a majority \
          of those voters have joined it with the same list. Keep this server's directory, which may be the last \
-         copy of the data. The others must start empty, so first save any data of theirs with `gamekeeper export`"
+         copy of the data. The others must start empty, so first save any data of theirs with `gamekeeper export \
+         --allow-outdated`"
     )]
     SoleVoterWaits(Roles),
     #[error(
         "this server is the only voter of its ensemble, but another ensemble lists it as a member, so it has stopped \
          serving. Its directory may be the last copy of its data. To keep that data, stop the other ensemble's servers \
          and, if this message remains, run `gamekeeper recover` here. To rejoin the other ensemble instead, save the \
-         data with `gamekeeper export`, and move this data directory away"
+         data with `gamekeeper export --allow-outdated`, and move this data directory away"
     )]
     Claimed,
     #[error(
         "rejected server {0}: it leads with a history that lacks transactions committed here, so disks were \
          rolled back or copied. This server keeps its data, which may be the last copy of those transactions. Save \
-         both histories with `gamekeeper export`, and then move the unwanted directories away"
+         both histories with `gamekeeper export --allow-outdated`, and then move the unwanted directories away"
     )]
     Contradicted(ServerId),
     #[error("{0}. {DUPLICATE_REMEDY}")]

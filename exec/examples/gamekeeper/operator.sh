@@ -102,7 +102,7 @@ restore() {
     mkdir /tmp/restore
     tar -C /tmp/restore -xmf /tmp/backup.tar
     wipe
-    ./gamekeeper import zoo.cfg --end-sessions --from "$@"
+    ./gamekeeper import zoo.cfg --from "$@"
 }
 
 thaw() {

@@ -23,7 +23,7 @@ use nix::sys::statvfs::fstatvfs;
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as queue;
@@ -45,6 +45,10 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// The file that a process locks while it uses the directory. `List` omits it, like every name that
 /// begins with a dot.
 const LOCK_FILE: &str = ".lock";
+
+/// The wait before the second attempt to lock a directory. [`DirectoryLock::is_held`] takes the lock
+/// for a moment, which must not make a server's start fail.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A directory and its threads.
 ///
@@ -105,6 +109,24 @@ impl DirectoryLock {
             }
         }
         Ok(DirectoryLock { files: locks })
+    }
+
+    /// True if a process holds the lock of `dir`. Changes nothing, so the directory may be read-only.
+    ///
+    /// # Errors
+    /// If the lock file exists, but cannot be tested.
+    pub fn is_held(dir: &Path) -> io::Result<bool> {
+        // Root must not wait for a pipe that the directory's owner has put there.
+        let opened = OpenOptions::new()
+            .read(true)
+            .custom_flags(nix::libc::O_NONBLOCK)
+            .open(dir.join(LOCK_FILE));
+        match opened.map(|file| file.try_lock_shared()) {
+            Ok(Ok(())) => Ok(false),
+            Ok(Err(TryLockError::WouldBlock)) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Ok(Err(TryLockError::Error(error))) | Err(error) => Err(error),
+        }
     }
 }
 
@@ -312,7 +334,12 @@ fn lock(dir: &Path) -> io::Result<File> {
         .write(true)
         .open(dir.join(LOCK_FILE))
         .map_err(explain("create a file", dir))?;
-    match file.try_lock() {
+    let mut locked = file.try_lock();
+    if matches!(locked, Err(TryLockError::WouldBlock)) {
+        std::thread::sleep(LOCK_RETRY_DELAY);
+        locked = file.try_lock();
+    }
+    match locked {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(io::Error::new(
             io::ErrorKind::ResourceBusy,

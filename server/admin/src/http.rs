@@ -3,7 +3,7 @@
 //! | path | response |
 //! |---|---|
 //! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON; 503 until the client port is open |
-//! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
+//! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot; 503 without a quorum |
 //! | `/commands/transfer_leadership`, `/commands/set_log_level` | see `control` |
 //! | `/commands/raise_feature_level` | confirms an upgrade |
 //! | `/metrics` | Prometheus metrics |
@@ -369,15 +369,17 @@ impl Admin {
         let cfg = Arc::clone(&self.cfg);
         let store = self.store;
         let runtime = Handle::current();
-        let ready = self.ask(|server, now| (server.readiness(now), None));
-        let is_ready = ready.await.ok_or_else(not_responding)?.is_ok();
+        let is_outdated = self.ask(|server, now| (download::is_outdated(server, now), None));
+        if is_outdated.await.ok_or_else(not_responding)? {
+            return rejected(StatusCode::SERVICE_UNAVAILABLE, download::OUTDATED);
+        }
         let (writer, body) = BodyWriter::new();
         let (respond, response) = oneshot::channel();
         // One thread builds the tree and frees it, so that the allocator can release that memory.
         spawn_blocking(move || {
             let taken = runtime.block_on(data::snapshot(&cfg, store));
             let response = match &taken {
-                Ok(taken) => Ok(snapshot_response(taken, is_ready, body)),
+                Ok(taken) => Ok(snapshot_response(taken, body)),
                 Err(error) => Err(text(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     &format!("{error:#}"),
@@ -466,17 +468,13 @@ impl Admin {
     }
 }
 
-fn snapshot_response(taken: &data::Download, is_ready: bool, body: Chunks) -> Response<Content> {
+fn snapshot_response(taken: &data::Download, body: Chunks) -> Response<Content> {
     // The length lets a client detect a truncated download, even with HTTP/1.0.
-    let mut response = Response::builder()
+    Response::builder()
         .header(CONTENT_TYPE, "application/octet-stream")
         .header(CONTENT_LENGTH, taken.bytes)
         .header("last_zxid", taken.zxid.to_string())
-        .header("snapshot_size", taken.bytes);
-    if !is_ready {
-        response = response.header("snapshot_warning", data::describe_staleness(taken.time_ms));
-    }
-    response
+        .header("snapshot_size", taken.bytes)
         .body(Either::Right(body))
         .expect("the headers are valid")
 }

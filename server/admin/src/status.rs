@@ -1,6 +1,7 @@
 //! `gamekeeper status`: the role, replication lag and voting status that each member reports.
 
 use crate::four_letter_commands::PROBLEM;
+use crate::server_stats::NOT_SERVING;
 use gamekeeper_config::{MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Problem, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
@@ -84,7 +85,7 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
                 let problem = "this server has not yet learned that it was promoted to a voter";
                 problems.push((format!("server {id}"), problem.to_string()));
             }
-            if !srvr.contains("-gamekeeper-") {
+            if !is_gamekeeper(&srvr) {
                 let problem = "Apache ZooKeeper still runs at this address";
                 problems.push((format!("server {id}"), problem.to_string()));
             }
@@ -125,18 +126,34 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
     Ok((text, all && problems.is_empty()))
 }
 
-/// Checks that the server of `cfg` runs on this host and has a quorum.
+/// What a Gamekeeper server reports about its service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Service {
+    Writable,
+    /// The server serves no clients, or only in read-only mode.
+    WithoutQuorum,
+}
+
+const TLS_ONLY: &str = "the server has no clientPort without TLS at which to ask it";
+
+/// Asks the server of `cfg` on this host.
 ///
 /// # Errors
-/// Why that is not the case, or cannot be determined.
-pub async fn check_quorum(cfg: &ZooCfg) -> Result<(), String> {
+/// Why the server cannot be asked.
+pub async fn ask_local(cfg: &ZooCfg) -> Result<Service, String> {
+    let endpoint = Endpoint::local(cfg, None).map_err(|_| TLS_ONLY)?;
+    endpoint.ask_service(cfg).await
+}
+
+/// Asks a member at the address in its line.
+///
+/// # Errors
+/// Why the member cannot be asked.
+pub async fn ask_member(cfg: &ZooCfg, id: ServerId, line: &Member) -> Result<Service, String> {
     if is_tls_only(cfg) {
-        return Err("the server has no clientPort without TLS at which to ask it".into());
+        return Err(TLS_ONLY.into());
     }
-    if local_mode(cfg, None).await? == "read-only" {
-        return Err("the server is in read-only mode".into());
-    }
-    Ok(())
+    Endpoint::of(id, line, cfg, None).ask_service(cfg).await
 }
 
 /// The mode that the server of `cfg` on this host reports, such as `follower`.
@@ -222,6 +239,24 @@ impl Endpoint {
         }
     }
 
+    /// Asks with `srvr`, which no whitelist disables.
+    async fn ask_service(&self, cfg: &ZooCfg) -> Result<Service, String> {
+        let failed = |error| format!("srvr: {error}");
+        let srvr = self.ask("srvr").await.map_err(failed)?;
+        if srvr.starts_with(NOT_SERVING) {
+            return Ok(Service::WithoutQuorum);
+        }
+        let (mode, _) = state(&srvr).map_err(failed)?;
+        match mode.as_str() {
+            _ if !is_gamekeeper(&srvr) => Err("Apache ZooKeeper runs at this address".into()),
+            "standalone" if cfg.members().0.len() > 1 => {
+                Err("a standalone server runs at this address".into())
+            }
+            "read-only" => Ok(Service::WithoutQuorum),
+            _ => Ok(Service::Writable),
+        }
+    }
+
     /// Sends a four-letter command to each address of the host, until one accepts the connection.
     async fn ask(&self, word: &str) -> io::Result<String> {
         let mut response = Err(io::ErrorKind::HostUnreachable.into());
@@ -263,6 +298,10 @@ impl Endpoint {
             _ => Ok(String::from_utf8_lossy(&response).into_owned()),
         }
     }
+}
+
+fn is_gamekeeper(srvr: &str) -> bool {
+    srvr.contains("-gamekeeper-")
 }
 
 /// Parses the role and the last zxid.

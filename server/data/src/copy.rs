@@ -383,14 +383,19 @@ fn copy_sectors(from: &mut (impl Read + Seek), to: &mut (impl Write + Seek)) -> 
     Ok(unreadable)
 }
 
-/// Reads up to `length` bytes from the start of a file. Returns nothing if they are unreadable.
-fn read_start(path: &Path, length: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    // Root may call this, and must not wait for a pipe that the directory's owner has put there.
-    let opened = File::options()
+/// Opens a file for reading. Root may call this, and must not wait for a pipe that the directory's
+/// owner has put there.
+pub fn open_without_waiting(path: &Path) -> io::Result<File> {
+    File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK)
-        .open(path);
+        .open(path)
+}
+
+/// Reads up to `length` bytes from the start of a file. Returns nothing if they are unreadable.
+pub fn read_start(path: &Path, length: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let opened = open_without_waiting(path);
     let read = opened.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
     read.map_or_else(|_| Vec::new(), |_| bytes)
 }

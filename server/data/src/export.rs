@@ -1,13 +1,14 @@
 //! Converts this server's data into a snapshot of Apache ZooKeeper.
 
-use super::copy::{StoreDirs, TempDir};
+use super::copy::{StoreDirs, TempDir, read_start};
 use super::owner::{become_owner_of, find_foreign_link, is_inside, roots};
+use super::store::ServerData;
 use super::until::{Until, format_time};
 use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
 use anyhow::bail;
 use bytes::Bytes;
 use gamekeeper_config::{ZooCfg, own_dir};
-use gamekeeper_core::base::Zxid;
+use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::server::recover::{close_sessions, finish_closing_sessions};
 use gamekeeper_core::service::database::Database;
@@ -24,17 +25,33 @@ use tracing::warn;
 /// The prefix of an export's temporary directories.
 const EXPORT_COPY: &str = "gamekeeper-export.";
 
+/// The file that marks an export which was cut with `--until` or `--accept-loss`. It holds the export's
+/// last zxid, because the file stays if ZooKeeper continues in that directory.
+const CUT_FILE: &str = "gamekeeper-cut";
+
+/// What is known about whether a server's files have the recent writes.
+pub enum Freshness {
+    /// The server answers that it has a quorum.
+    Current,
+    /// The server answers that it has no quorum.
+    WithoutQuorum,
+    /// The server is stopped, and this member serves.
+    LeftBehind(ServerId),
+    /// Why neither is known.
+    Unknown(String),
+}
+
 /// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
 ///
 /// With `accept_loss`, the log is exported up to the first record that is corrupt or cannot be
-/// applied, and a log whose id does not match the data directory is accepted. If `check_quorum`
-/// fails, the export warns that the data may be stale.
+/// applied, and a log whose id does not match the data directory is accepted. Data that
+/// `assess_freshness` shows to be outdated needs the operator's consent.
 pub async fn export(
     cfg: &ZooCfg,
     config: StoreConfig,
     to: &Path,
     options: ReadOptions,
-    check_quorum: impl AsyncFnOnce(&ZooCfg) -> Result<(), String>,
+    assess_freshness: impl AsyncFnOnce(&ZooCfg) -> Freshness,
 ) -> anyhow::Result<String> {
     require_data(cfg)?;
     // Through a link, the owner of the directories could have root export data that only root may read.
@@ -59,21 +76,22 @@ pub async fn export(
     }
     check_exclusive(to)?;
     // Query the server first, so that the copy is at least as recent as its response.
-    let quorum = check_quorum(cfg).await;
+    let freshness = assess_freshness(cfg).await;
     let dirs = StoreDirs::of(cfg);
     let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    check_freshness(freshness, &data, options)?;
     // Operators compare this zxid between servers, so read it before the code below advances it by
     // closing sessions.
     let logged = data.database.last_zxid();
     // Finish closing any partially closed session. Otherwise ZooKeeper would let a client resume a
     // session that has lost some of its ephemeral nodes.
     finish_closing_sessions(&mut data.database, data.time_ms);
-    // Clients may hold locks whose znodes were in the lost part of the log.
-    if options.accept_loss {
+    // Clients may hold locks whose znodes were in the omitted part of the log.
+    if options.cuts_log() {
         close_sessions(&mut data.database, data.time_ms);
     }
     let zxid = data.database.last_zxid();
-    let files = [
+    let mut files = vec![
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
         ("currentEpoch".into(), data.current.0.to_string().into()),
         // The log also signals to a later import that no log files are missing.
@@ -82,17 +100,14 @@ pub async fn export(
             zookeeper::log_ending_at(zxid, data.time_ms),
         ),
     ];
+    if options.cuts_log() {
+        files.push((CUT_FILE.into(), format!("{:x}\n", zxid.0).into()));
+    }
     write_dir(&dir, &files, &data.database).map_err(|error| at(&dir, error))?;
     let nodes = data.database.tree().node_count();
     let sessions = data.database.sessions().len();
     let dir = dir.display();
     let time = format_time(data.time_ms);
-    if let Err(reason) = quorum
-        && !data.is_sole_voter
-        && !matches!(options.until, Some(Until::Zxid(_)))
-    {
-        warn!(%reason, "{}", describe_staleness(data.time_ms));
-    }
     if let Some(stored) = data.database.configuration().map(|last| last.roles())
         && !cfg.servers.is_empty()
         && stored
@@ -120,6 +135,48 @@ pub async fn export(
     Ok(format!(
         "exported {nodes} nodes and {sessions} sessions up to zxid {logged} ({time}) to {dir}"
     ))
+}
+
+/// Rejects data that is known to be outdated, and warns of data that may be.
+fn check_freshness(
+    freshness: Freshness,
+    data: &ServerData,
+    options: ReadOptions,
+) -> anyhow::Result<()> {
+    let has_reached_until = match options.until {
+        Some(Until::Zxid(_)) => true,
+        Some(Until::Time(_)) => data.database.last_zxid() < data.log_end,
+        None => false,
+    };
+    if has_reached_until {
+        return Ok(());
+    }
+    let (reason, is_outdated) = match freshness {
+        Freshness::Current => return Ok(()),
+        Freshness::WithoutQuorum | Freshness::Unknown(_) if data.is_own_quorum => return Ok(()),
+        Freshness::WithoutQuorum => ("this server answers that it has no quorum".into(), true),
+        Freshness::LeftBehind(peer) => {
+            let reason = format!("this server is stopped while server {peer} serves");
+            (reason, true)
+        }
+        Freshness::Unknown(reason) => (reason, false),
+    };
+    if is_outdated && !options.allows_outdated() {
+        bail!(
+            "{reason}, so it may lack every write since {}. Export on a member that serves clients. To save this \
+             server's data anyway, repeat the command with --allow-outdated",
+            format_time(data.time_ms)
+        );
+    }
+    warn!(%reason, "{}", describe_staleness(data.time_ms));
+    Ok(())
+}
+
+/// True if the data in `dir`, which ends at `last`, is an export that was cut.
+pub fn is_cut(dir: &Path, last: Zxid) -> bool {
+    const LINE_BYTES_MAX: usize = 17;
+    let line = read_start(&dir.join(CUT_FILE), LINE_BYTES_MAX);
+    u64::from_str_radix(String::from_utf8_lossy(&line).trim(), 16).is_ok_and(|end| last.0 <= end)
 }
 
 fn has_ttl_nodes(database: &Database) -> bool {
@@ -187,7 +244,7 @@ fn required_flags(database: &Database) -> Vec<String> {
 
 /// Returns a warning that states how stale an export may be, for a server that is not known to have
 /// a quorum.
-pub fn describe_staleness(time_ms: i64) -> String {
+fn describe_staleness(time_ms: i64) -> String {
     let age_ms = Timestamp::now().as_millisecond().saturating_sub(time_ms);
     let age = SignedDuration::from_secs(age_ms.max(0) / 1000);
     let time = format_time(time_ms);
@@ -238,10 +295,9 @@ fn write_dir(dir: &Path, files: &[(String, Bytes)], database: &Database) -> io::
     File::open(parent)?.sync_all()
 }
 
-/// A snapshot for Apache ZooKeeper, with the zxid and the time of its last transaction.
+/// A snapshot for Apache ZooKeeper, with the zxid of its last transaction.
 pub struct Download {
     pub zxid: Zxid,
-    pub time_ms: i64,
     /// The length of the snapshot.
     pub bytes: u64,
     database: Database,
@@ -275,7 +331,6 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> anyhow::Result<Downl
     finish_closing_sessions(&mut data.database, data.time_ms);
     Ok(Download {
         zxid,
-        time_ms: data.time_ms,
         bytes: zookeeper::write_snapshot(&data.database, &mut io::sink())
             .expect("a sink accepts every write"),
         database: data.database,

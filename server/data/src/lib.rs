@@ -8,6 +8,7 @@ mod dump;
 mod export;
 mod history;
 mod owner;
+mod past_epochs;
 mod replay;
 mod store;
 pub mod takeover;
@@ -16,7 +17,7 @@ mod zookeeper;
 
 pub use copy::StoreDirs;
 pub use dump::dump;
-pub use export::{Download, describe_staleness, export, snapshot};
+pub use export::{Download, Freshness, export, snapshot};
 pub use owner::become_owner;
 pub use store::ServerData;
 pub use until::Until;
@@ -38,7 +39,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
-use tracing::warn;
+use tracing::{info, warn};
 
 use history::{History, Replayed, snapshot_end};
 use replay::State;
@@ -48,6 +49,10 @@ use zookeeper::{Snapshot, StoredNode};
 pub const APACHE_DIR: &str = "version-2";
 /// The prefix of temporary directories in `dataDir`.
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
+
+const CUT_WITH_SESSIONS: &str = "cannot keep the sessions of data that is cut with --until or --accept-loss, \
+    because a client may hold a lock whose znode is in the omitted part: repeat the command without \
+    --end-sessions=false";
 
 /// The data to import.
 struct Imported {
@@ -59,18 +64,25 @@ struct Imported {
     time_ms: Option<i64>,
 }
 
-/// Selects how much of a log is read.
+/// Selects how much of a log is read, and which data is acceptable.
 #[derive(Clone, Copy, Default)]
 pub struct ReadOptions {
     pub until: Option<Until>,
     /// Continue with the data that is left if transactions are corrupt or missing.
     pub accept_loss: bool,
+    /// Continue with intact data that is known to be outdated.
+    pub allow_outdated: bool,
 }
 
 impl ReadOptions {
-    /// True if the operator has agreed that the result may lack acknowledged writes.
-    pub fn may_lose_writes(self) -> bool {
+    /// True if the result may lack a part of the source's log.
+    fn cuts_log(self) -> bool {
         self.accept_loss || self.until.is_some()
+    }
+
+    /// True if the operator has agreed that the source may lack acknowledged writes.
+    fn allows_outdated(self) -> bool {
+        self.allow_outdated || self.accept_loss
     }
 }
 
@@ -156,6 +168,10 @@ pub async fn import(
     purpose: Purpose,
     options: ReadOptions,
 ) -> anyhow::Result<String> {
+    let ends_sessions = matches!(purpose, Purpose::Manual { ends_sessions } if ends_sessions);
+    if !ends_sessions && options.cuts_log() {
+        bail!(CUT_WITH_SESSIONS);
+    }
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
@@ -175,20 +191,23 @@ pub async fn import(
         let apache = source.join(APACHE_DIR);
         owner::become_owner_of(cfg, &[&apache, &own_dir(source), source])?;
     }
+    let snapshots = match from.parent() {
+        Some(parent) if from.is_file() => parent.into(),
+        Some(_) | None => apache_dir(from),
+    };
     let Imported {
         mut database,
         mut origin,
         last,
         time_ms,
     } = if from.is_file() {
-        takeover::warn_if_taken_over(from.parent().as_slice());
+        takeover::check_not_taken_over(&[&snapshots], options)?;
         read_single(cfg, from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
     } else {
-        let snapshots = apache_dir(from);
         let logs = apache_dir(from_logs);
-        takeover::warn_if_taken_over(&[&snapshots, &logs]);
+        takeover::check_not_taken_over(&[&snapshots, &logs], options)?;
         read_apache(
             cfg,
             &snapshots,
@@ -197,11 +216,20 @@ pub async fn import(
             purpose == Purpose::Takeover && has_other_voter(cfg),
         )?
     };
+    if !ends_sessions && purpose != Purpose::Takeover && export::is_cut(&snapshots, last) {
+        return Err(at(&snapshots, CUT_WITH_SESSIONS));
+    }
     // Clients may hold locks that they acquired after the restored point.
-    let is_requested = matches!(purpose, Purpose::Manual { ends_sessions } if ends_sessions);
-    if is_requested || options.may_lose_writes() {
+    if ends_sessions {
         if let Err(error) = check_sessions(&database) {
             warn!(error = %format_args!("{error:#}"), "delete the ephemeral nodes of server 255's sessions by hand");
+        }
+        let sessions = database.sessions().len();
+        if sessions > 0 {
+            info!(
+                sessions,
+                "ending the sessions, and deleting their ephemeral nodes"
+            );
         }
         close_sessions(&mut database, 0);
     }
@@ -213,7 +241,7 @@ pub async fn import(
             sessions,
             "imported sessions have passwords that anyone can compute from their ids, as in Apache ZooKeeper. If the \
              data comes from Gamekeeper, their owners cannot reconnect, but another client can attach to them and \
-             keep their locks. To restore such data, import it with --end-sessions"
+             keep their locks. To restore such data, import it without --end-sessions=false"
         );
     }
     match check_space(cfg, &database) {
@@ -306,7 +334,7 @@ fn check_sessions(database: &Database) -> anyhow::Result<()> {
     match database.sessions().iter().find(is_ambiguous) {
         Some((session, _)) => bail!(
             "the ephemeral nodes of session {session} look like TTL nodes, because ZooKeeper server 255 created that \
-             session: give that server another id and restart its clients, or import with --end-sessions"
+             session: give that server another id and restart its clients, or end the sessions with `gamekeeper import`"
         ),
         None => Ok(()),
     }
@@ -368,8 +396,8 @@ pub async fn read_stopped(
     })?;
     check_files(cfg)?;
     let options = ReadOptions {
-        until: None,
         accept_loss: true,
+        ..ReadOptions::default()
     };
     let dirs = StoreDirs::of(cfg);
     let data = dirs
@@ -570,7 +598,8 @@ fn origin_at(current: Epoch, last: Zxid) -> Origin {
     }
 }
 
-/// Chooses the epoch for imported data: derived from the current time, but always above `known`.
+/// Chooses the epoch for imported data: derived from the current time, but always above `known`
+/// and above the epochs of the directories that were moved aside.
 ///
 /// An import starts a new history. A server that still has the old history, or that of an earlier
 /// import, must not mistake its own transactions for those of the new one.
@@ -582,6 +611,8 @@ fn epoch_of_import(cfg: &ZooCfg, mut known: Epoch) -> Epoch {
     {
         known = known.max(before);
     }
+    // Without this, a second restore would issue the zxids of the first again.
+    known = known.max(past_epochs::find_last(cfg));
     let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = Epoch::of_import(i64::try_from(unix.as_millis()).unwrap_or(0));
     now.max(Epoch(known.0.saturating_add(1)))

@@ -34,7 +34,8 @@ pub struct ServerData {
     pub accepted: Epoch,
     pub current: Epoch,
     pub incarnation: Option<Incarnation>,
-    pub is_sole_voter: bool,
+    /// True if no other server can have acknowledged a write without this one.
+    pub is_own_quorum: bool,
     pub files: KnownFiles,
     /// The time of the database's last transaction, in Unix ms. If that transaction is not in the
     /// log, this is the latest `mtime` of any node, which may be earlier.
@@ -107,7 +108,7 @@ pub async fn read(
         accepted: epochs.accepted.max(log_end.epoch()),
         current: epochs.current.max(last.epoch()),
         incarnation: epochs.incarnation,
-        is_sole_voter: epochs.is_sole_voter,
+        is_own_quorum: epochs.is_sole_voter && !epochs.is_claimed,
         time_ms,
         log_end,
         is_unjoined: epochs.current == Epoch::ZERO && !recovered.condition.lacks_data(),

@@ -17,7 +17,7 @@ use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const LOG_MAGIC: &[u8; 4] = b"ZKLG";
+pub const LOG_MAGIC: &[u8; 4] = b"ZKLG";
 const SNAPSHOT_MAGIC: &[u8; 4] = b"ZKSN";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
@@ -406,17 +406,21 @@ pub struct Log {
 /// # Errors
 /// If the file cannot be read, or its header or an intact record cannot be decoded.
 pub fn read_log(path: &Path) -> anyhow::Result<Log> {
-    let bytes = std::fs::read(path)?;
+    parse_log(&std::fs::read(path)?)
+}
+
+/// Like [`read_log`], for the content of a file.
+pub fn parse_log(bytes: &[u8]) -> anyhow::Result<Log> {
     // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
-    let is_unwritten = bytes.len() < HEADER_BYTES && log_header().starts_with(&bytes);
-    if is_unwritten || without_zeros(&bytes).is_empty() {
+    let is_unwritten = bytes.len() < HEADER_BYTES && log_header().starts_with(bytes);
+    if is_unwritten || without_zeros(bytes).is_empty() {
         return Ok(Log {
             txns: Vec::new(),
             is_torn: true,
             corruption: None,
         });
     }
-    let mut from = content(&bytes, LOG_MAGIC)?;
+    let mut from = content(bytes, LOG_MAGIC)?;
     let mut txns = Vec::new();
     let mut at = bytes.len() - from.left();
     while let Some((sum, payload)) = next_record(&mut from) {

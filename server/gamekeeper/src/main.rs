@@ -3,6 +3,7 @@
 //! Reads the configuration, opens the log, and runs a [`Server`] until it is asked to stop.
 
 mod audit;
+mod backup;
 mod kerberos;
 mod own_address;
 mod recover;
@@ -21,7 +22,7 @@ use gamekeeper_core::base::{Event, Input, Now, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
-use gamekeeper_data::{self as data, ReadOptions, Until, takeover};
+use gamekeeper_data::{self as data, takeover};
 use gamekeeper_runtime::{Either, Runtime, race};
 use gamekeeper_server::{HostConfig, Monitor, Query, Report, serve};
 use gamekeeper_tokio::tls::Tls;
@@ -95,30 +96,7 @@ enum Command {
         config: PathBuf,
     },
     /// Import the files of Apache ZooKeeper, an export, or a copy of a Gamekeeper data directory
-    Import {
-        /// The configuration file whose dataDir receives the data
-        #[arg(value_name = "ZOO.CFG")]
-        config: PathBuf,
-        /// The dataDir or the snapshot file to import [default: the dataDir in ZOO.CFG]
-        #[arg(long, value_name = "PATH")]
-        from: Option<PathBuf>,
-        /// The dataLogDir to import [default: --from if given, else as in ZOO.CFG]
-        #[arg(long, value_name = "DIR")]
-        from_logs: Option<PathBuf>,
-        /// Close all sessions. Use this when restoring a backup, so that no client keeps a session
-        /// whose more recent locks are missing from the backup
-        #[arg(long)]
-        end_sessions: bool,
-        /// Restore only the transactions up to a zxid (0x100000a2f) or a time
-        /// (2026-03-01T09:30:00Z), inclusive. Implies --end-sessions
-        #[arg(long, value_name = "ZXID|TIME")]
-        until: Option<Until>,
-        /// Import a Gamekeeper log up to its first corrupt transaction. Import Apache ZooKeeper's
-        /// files even if their digests or snapshots show that transactions are missing. Also accept
-        /// the directory of an import that has never joined an ensemble. Implies --end-sessions
-        #[arg(long)]
-        accept_loss: bool,
-    },
+    Import(backup::Import),
     /// Undo gamekeeper.takeover on this stopped server, so that Apache ZooKeeper can start again
     ///
     /// Delete the imported data and lift the fence. The command fails once the server has joined an
@@ -140,22 +118,7 @@ enum Command {
     /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
     /// `gamekeeper import` can read the snapshot, so it also serves as a backup.
-    Export {
-        /// The configuration file of the server
-        #[arg(value_name = "ZOO.CFG")]
-        config: PathBuf,
-        /// The directory in which to create version-2 [default: the dataDir]
-        #[arg(long, value_name = "DIR")]
-        to: Option<PathBuf>,
-        /// Export only the transactions up to a zxid (0x100000a2f) or a time
-        /// (2026-03-01T09:30:00Z), inclusive
-        #[arg(long, value_name = "ZXID|TIME")]
-        until: Option<Until>,
-        /// Stop before the first transaction that is corrupt or cannot be applied, and discard the
-        /// rest. End all sessions. Also accept imported data that has never joined an ensemble
-        #[arg(long)]
-        accept_loss: bool,
-    },
+    Export(backup::Export),
     /// Create a new ensemble from this stopped server after a majority is permanently lost
     ///
     /// Without --accept-loss, only report what would be kept and what may be lost, and exit with 1.
@@ -256,33 +219,9 @@ async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
     let store = |cfg| server_config(cfg, Now::default()).store;
     match command {
         Command::Check { config } => check(config)?,
-        Command::Import {
-            config,
-            from,
-            from_logs,
-            end_sessions,
-            until,
-            accept_loss,
-        } => {
-            let cfg = read(config)?;
-            if from.is_none() {
-                takeover::check_flags(&cfg)?;
-            }
-            let own_logs = if from.is_none() {
-                cfg.log_dir.as_ref()
-            } else {
-                None
-            };
-            let from = from.as_ref().unwrap_or(&cfg.data_dir);
-            let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            let until = *until;
-            let accept_loss = *accept_loss;
-            let options = ReadOptions { until, accept_loss };
-            let purpose = data::Purpose::Manual {
-                ends_sessions: *end_sessions,
-            };
-            let import = data::import(&cfg, store(&cfg), from, from_logs, purpose, options);
-            print_line(&takeover::import_manually(&cfg, options, import).await?);
+        Command::Import(import) => {
+            let cfg = read(&import.config)?;
+            print_line(&import.run(&cfg, store(&cfg)).await?);
         }
         Command::UndoTakeover {
             config,
@@ -293,18 +232,9 @@ async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
         } else {
             takeover::undo(&read(config)?, *accept_loss)?
         }),
-        Command::Export {
-            config,
-            to,
-            until,
-            accept_loss,
-        } => {
-            let cfg = read(config)?;
-            let to = to.as_ref().unwrap_or(&cfg.data_dir);
-            let until = *until;
-            let accept_loss = *accept_loss;
-            let options = ReadOptions { until, accept_loss };
-            print_line(&data::export(&cfg, store(&cfg), to, options, status::check_quorum).await?);
+        Command::Export(export) => {
+            let cfg = read(&export.config)?;
+            print_line(&export.run(&cfg, store(&cfg)).await?);
         }
         Command::Recover {
             config,

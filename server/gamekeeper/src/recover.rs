@@ -83,7 +83,7 @@ pub async fn recover(
     print_line(
         "Start this server. If zoo.cfg lists other voters, it serves once a majority of that list has joined: \
          start them with the same server.N lines and nothing but myid in their data directories. First save any \
-         data of theirs with `gamekeeper export`, because it may be the last copy of the lost writes.",
+         data of theirs with `gamekeeper export --allow-outdated`, because it may be the last copy of the lost writes.",
     );
     Ok(())
 }
@@ -302,7 +302,8 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
         bail!(
             "server {} has already been recovered. This server may have the last copy of writes that it lacks: save \
-             them with `gamekeeper export`. Then move this server's data away and start it, so that it joins",
+             them with `gamekeeper export --allow-outdated`. Then move this server's data away and start it, so that \
+             it joins",
             status.replica.server
         );
     }
@@ -312,8 +313,9 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
             "server {} holds imported data, which a recovery would discard. If that data is older than this \
              server's, stop that server and run the command again. If it is newer, for example because Apache \
              ZooKeeper has run since this server last served clients, save this server's data with `gamekeeper \
-             export`, because it may be the last copy. Then move its directory `gamekeeper` aside, and run \
-             `gamekeeper import --from` with a copy of the other server's source. Nothing was changed",
+             export --allow-outdated`, because it may be the last copy. Then move its directory `gamekeeper` aside, \
+             and run `gamekeeper import --allow-outdated --from` with a copy of the other server's source. Nothing \
+             was changed",
             status.replica.server
         );
     }
@@ -384,7 +386,7 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
             "server {} leads an ensemble that lists this server, whose directory may be the last copy of its own data. \
              To keep that data, stop that ensemble or, if it belongs to another deployment, correct its address in \
              zoo.cfg, and run the command again. To join that ensemble instead, save the data with `gamekeeper \
-             export`, move it away, and start this server. Nothing was changed",
+             export --allow-outdated`, move it away, and start this server. Nothing was changed",
             status.replica.server
         ),
         None => Ok(()),

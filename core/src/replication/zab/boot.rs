@@ -12,7 +12,8 @@ use thiserror::Error;
 pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. This \
     directory may be the last copy of writes that the new ensemble lacks. If the recovery was a mistake, stop that \
     server and run `gamekeeper recover` here, which keeps this data. To join the new ensemble instead, save the data \
-    with `gamekeeper export`, move the directory `gamekeeper` out of dataDir and dataLogDir, and start this server";
+    with `gamekeeper export --allow-outdated`, move the directory `gamekeeper` out of dataDir and dataLogDir, and start \
+    this server";
 
 /// Why a server cannot start on a data directory.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -21,8 +22,8 @@ pub enum BootError {
     Configuration(Zxid, crate::txn::TxnError),
     #[error(
         "the data directory is corrupt or unreadable, and no other voter has the data. The files were not modified. \
-         After a read error, fix the disk and start the server again. Otherwise export from an observer if there is \
-         one, or run `gamekeeper export --accept-loss` to save the readable data"
+         After a read error, fix the disk and start the server again. Otherwise run `gamekeeper export \
+         --allow-outdated` on an observer if there is one, or run `gamekeeper export --accept-loss` to save the readable data"
     )]
     SoleCopyCorrupt,
     #[error("{RETIRED}")]

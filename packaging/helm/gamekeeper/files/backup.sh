@@ -2,6 +2,11 @@
 # Exports one server's volume to /backup/TIME, and deletes all but the last $KEEP backups.
 set -euo pipefail
 
+cd /backup
+# A manual job may overlap with a scheduled one.
+exec 4>> .lock
+flock 4
+
 # Check that the server is ready, because otherwise it may lack any number of recent writes.
 exec 3<> "/dev/tcp/$SERVER_HOST/7000"
 printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3
@@ -11,10 +16,6 @@ if [[ $response != HTTP/1.?\ 200\ * ]]; then
   exit 1
 fi
 
-cd /backup
-# A manual job may overlap with a scheduled one.
-exec 4>> .lock
-flock 4
 rm -rf incomplete
 mkdir incomplete
 # The export cannot query the server from this pod, and would warn although the check above has passed.

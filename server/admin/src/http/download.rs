@@ -2,6 +2,8 @@
 
 use super::Chunks;
 use bytes::Bytes;
+use gamekeeper_core::base::{Now, Problem};
+use gamekeeper_core::server::Server;
 use gamekeeper_data::Download;
 use hyper::body::Frame;
 use std::io::{self, BufWriter, Write};
@@ -13,6 +15,20 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// How long a client may accept nothing, while its download holds a copy of the tree.
 const STALL_TIME_MAX: Duration = Duration::from_secs(60);
+
+pub(super) const OUTDATED: &str = "this server is not in contact with a quorum, so its snapshot may lack \
+    acknowledged writes. Download one from a member that serves clients. To save this server's data anyway, run \
+    `gamekeeper export ZOO.CFG --to DIR --allow-outdated` on its host";
+
+/// True if other servers may have acknowledged writes without this one.
+pub(super) fn is_outdated(server: &Server, now: Now) -> bool {
+    let has_quorum = server.reported_role().serves()
+        && server.zab().is_some_and(|zab| zab.has_quorum_contact(now));
+    let is_own_quorum = server.roles().voters.len() == 1
+        && server.is_participant()
+        && !server.problems(now).contains(&Problem::Claimed);
+    !has_quorum && !is_own_quorum
+}
 
 /// The blocking end of a response's body.
 pub(super) struct BodyWriter {

@@ -176,7 +176,11 @@ impl Apache {
             &ZooCfg::without_file(),
             dir,
             dir,
-            ReadOptions { until, accept_loss },
+            ReadOptions {
+                until,
+                accept_loss,
+                allow_outdated: false,
+            },
             false,
         )
         .map(|imported| imported.database)
@@ -408,7 +412,11 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
             &ZooCfg::without_file(),
             dir,
             dir,
-            ReadOptions { until, accept_loss },
+            ReadOptions {
+                until,
+                accept_loss,
+                allow_outdated: false,
+            },
             false,
         );
         imported.expect("the loss is accepted").origin.position

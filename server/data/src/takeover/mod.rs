@@ -81,8 +81,8 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
         bail!(
             "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. Each may \
              have the last copy of some writes. To keep Gamekeeper's data, remove gamekeeper.takeover. To take over \
-             ZooKeeper's data instead, save Gamekeeper's with `gamekeeper export`, and move the directory \
-             `gamekeeper` out of dataDir and dataLogDir on every server",
+             ZooKeeper's data instead, save Gamekeeper's with `gamekeeper export --allow-outdated`, and move the \
+             directory `gamekeeper` out of dataDir and dataLogDir on every server",
             apache.display()
         );
     }
@@ -124,8 +124,9 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
             &own,
             format!(
                 "this manual import may lack writes that Apache ZooKeeper has logged here. {SAVE_IMPORT}. Move that \
-                 directory out of dataDir and dataLogDir, and import this server's own files. To use the older data \
-                 anyway, follow \"Accepting a loss\" in docs/operating/stalled-migration.md on every server"
+                 directory out of dataDir and dataLogDir, and import this server's own files, with --allow-outdated if \
+                 they are fenced. To use the older data anyway, follow \"Accepting a loss\" in \
+                 docs/operating/stalled-migration.md on every server"
             ),
         ));
     }
@@ -329,17 +330,27 @@ fn demote_if_behind(cfg: &ZooCfg) -> anyhow::Result<()> {
     origin::write(&own, &origin).map_err(|error| at(&own, error))
 }
 
-/// Warns if one of the directories from which an import reads ZooKeeper's files has the fence of a
-/// finished takeover.
-pub(crate) fn warn_if_taken_over(dirs: &[&Path]) {
-    if let Some(dir) = dirs.iter().find(|dir| fence::is_finished(dir)) {
-        warn!(
-            dir = %dir.display(),
-            "the source has the fence of a finished takeover, so it lacks every write that Gamekeeper has acknowledged \
-             since, however recent this copy is. If Gamekeeper has served clients, import an export or a copy of the \
-             directory `gamekeeper` instead, and replace any script that backs up {APACHE_DIR}"
+/// Rejects an import of ZooKeeper's files if one of their directories has the fence of a finished
+/// takeover. With the operator's consent, it only warns.
+pub(crate) fn check_not_taken_over(
+    dirs: &[&Path],
+    options: crate::ReadOptions,
+) -> anyhow::Result<()> {
+    const OUTDATED: &str = "the source has the fence of a finished takeover, so it lacks every write that \
+        Gamekeeper has acknowledged since, however recent this copy is";
+    let Some(dir) = dirs.iter().find(|dir| fence::is_finished(dir)) else {
+        return Ok(());
+    };
+    if !options.allows_outdated() {
+        bail!(
+            "{}: {OUTDATED}. Import an export or a copy of the directory `gamekeeper` instead, and replace any script \
+             that backs up {APACHE_DIR}. To import the data from before the takeover anyway, repeat the command with \
+             --allow-outdated",
+            dir.display()
         );
     }
+    warn!(dir = %dir.display(), "{OUTDATED}");
+    Ok(())
 }
 
 /// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
@@ -368,7 +379,7 @@ pub async fn import_manually(
             );
         }
     }
-    if options.may_lose_writes() {
+    if options.cuts_log() {
         let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
         write_text(&file, "").map_err(|error| at(&file, error))?;
     }

@@ -3,8 +3,6 @@
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, lines, start_all,
 };
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 #[track_caller]
 fn recover(host: &Host, options: &[&str], expected_code: i32, expected_text: &str) {
@@ -108,7 +106,7 @@ fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
         old.wait_log(RETIRED);
         assert!(old.stores("/lost"));
         // The error advises an export before the directory is moved away.
-        let (code, text) = old.run("export", &[]);
+        let (code, text) = old.run("export", &["--allow-outdated"]);
         assert_eq!(code, Some(0), "{text}");
 
         old.wipe();
@@ -220,36 +218,6 @@ fn a_server_that_has_not_joined_its_ensemble_exports_nothing() {
         "{text}"
     );
     assert!(!backup.join("version-2").exists());
-}
-
-#[test]
-fn a_restore_can_end_the_sessions_in_the_backup() {
-    let [host] = hosts::<1>();
-    host.configure("", "gamekeeper.sessionPasswords=computed");
-    host.start();
-    host.wait_ready();
-    // A ConnectRequest with a timeout of 60 s and no session.
-    let mut connect = [0; 48];
-    connect[3] = 44;
-    connect[18] = 0xea;
-    connect[19] = 0x60;
-    connect[31] = 16;
-    let mut client = TcpStream::connect(host.clients).expect("connects");
-    client.write_all(&connect).expect("sends");
-    client.read_exact(&mut [0; 4]).expect("gets a session");
-    host.kill();
-    let backup = host.path("backup").display().to_string();
-    assert_eq!(host.run("export", &["--to", &backup]).0, Some(0));
-    for (options, expected) in [
-        (&["--from", &backup][..], "1 sessions"),
-        (&["--from", &backup, "--end-sessions"], "0 sessions"),
-    ] {
-        host.wipe();
-        let (_, text) = host.run("import", options);
-        assert!(text.contains(expected), "{text}");
-    }
-    host.start();
-    host.wait_log("starting with imported data");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Backups that are copies of a data directory, restores to an earlier point, and outdated exports.
+//! Backups that are copies of a data directory, and restores to an earlier point.
 
 use crate::binary::{BINARY, Site, run};
 use crate::data::{create, files, has_node, start_all};
@@ -124,29 +124,6 @@ async fn an_incomplete_or_ambiguous_copy_is_rejected() {
     assert!(error.contains("specify one of them"), "{error}");
     let exported = restore(&["--from", &format!("{from}/version-2")]);
     assert_eq!(count_nodes(&exported.expect("imports")), 1);
-}
-
-#[tokio::test]
-async fn an_export_without_a_quorum_says_how_old_it_may_be() {
-    let sites = ensemble();
-    let mut servers = start_all(&sites);
-    create(&connect(&servers[0]).await, "/data").await;
-    let warns = |name: &str| {
-        let cfg = sites[0].0.cfg();
-        let to = format!("{}/{name}", sites[0].0.dir());
-        let (code, text) = run(&["export", &cfg, "--to", &to]);
-        assert_eq!(code, Some(0), "{text}");
-        text.contains("the export may be up to")
-    };
-    // A healthy ensemble must cause no warning. Retry, because on a slow machine the export may
-    // coincide with an election, in which case the warning is correct.
-    assert!((0..10).any(|attempt| !warns(&format!("healthy{attempt}"))));
-    servers[1].signal("-KILL");
-    servers[2].signal("-KILL");
-    while servers[0].ask("srvr").contains("Mode: ") {}
-    assert!(warns("alone"));
-    servers[0].signal("-KILL");
-    assert!(warns("stopped"));
 }
 
 #[tokio::test]

@@ -459,13 +459,13 @@ async fn an_import_warns_if_it_predates_the_takeover() {
     install(&source().await, "new", &site);
     assert!(has_node(&site.spawn(), "/new").await);
     fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
-    let (code, text) = run(&["import", &site.cfg()]);
+    let (code, text) = run(&["import", &site.cfg(), "--allow-outdated"]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("predates the takeover"), "{text}");
 }
 
 #[tokio::test]
-async fn an_import_warns_if_its_source_was_taken_over() {
+async fn the_import_of_a_source_that_was_taken_over_needs_consent() {
     let source = source().await;
     let site = Site::new(TAKEOVER);
     install(&source, "new", &site);
@@ -476,24 +476,57 @@ async fn an_import_warns_if_its_source_was_taken_over() {
     server.logs("replace any script that backs it up or deletes it");
     server.wait();
     drop(server);
-    let warns = |from: &Path, logs: &Path| {
+    let is_rejected = |from: &Path, logs: &Path| {
         let [from, logs] = [from, logs].map(|path| path.display().to_string());
         let new = Site::new("");
-        let (code, text) = run(&["import", &new.cfg(), "--from", &from, "--from-logs", &logs]);
-        assert_eq!(code, Some(0), "{text}");
-        text.contains("the fence of a finished takeover")
+        let cfg = new.cfg();
+        let import = ["import", &cfg, "--from", &from, "--from-logs", &logs];
+        let (code, text) = run(&import);
+        if code == Some(0) {
+            return false;
+        }
+        assert!(text.contains("with --allow-outdated"), "{text}");
+        assert!(!data(&new, "gamekeeper").exists());
+        let (_, text) = run(&[&import[..], &["--allow-outdated", "--end-sessions=false"]].concat());
+        assert!(text.contains("and 1 sessions"), "{text}");
+        true
     };
     let own = data(&site, "gamekeeper");
-    assert!(!warns(&own, &own));
+    assert!(!is_rejected(&own, &own));
     fs::remove_dir_all(own).expect("deletes");
     for from in [&data(&site, ""), &apache, &snapshot] {
-        assert!(warns(from, from), "{}", from.display());
+        assert!(is_rejected(from, from), "{}", from.display());
     }
     // A `dataLogDir`, or a copy of only `log.*`, has the fence without the marker file.
     fs::remove_file(apache.join("gamekeeper-takeover-finished")).expect("deletes");
-    assert!(warns(&Path::new(&source.dir()).join("new"), &apache));
+    assert!(is_rejected(&Path::new(&source.dir()).join("new"), &apache));
     fs::write(data(&site, FENCE), "fenced\n").expect("writes");
-    assert!(!warns(&apache, &apache));
+    assert!(!is_rejected(&apache, &apache));
+}
+
+#[tokio::test]
+async fn a_takeover_keeps_the_sessions() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    site.spawn().logs("nodes and 1 sessions");
+}
+
+#[tokio::test]
+async fn consent_to_a_fenced_source_accepts_no_corruption() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    assert_eq!(site.start().signal("-TERM"), Some(0));
+    let log = apache_log(&site);
+    let mut bytes = fs::read(&log).expect("reads");
+    // This byte belongs to the first record's checksum.
+    bytes[23] ^= 1;
+    fs::write(log, bytes).expect("writes");
+    let new = Site::new("");
+    let cfg = new.cfg();
+    let from = data(&site, "version-2").display().to_string();
+    let import = |consent| ["import", &cfg, "--from", &from, consent];
+    must_fail(&import("--allow-outdated"), "corrupt");
+    assert_eq!(run(&import("--accept-loss")).0, Some(0));
 }
 
 #[tokio::test]
@@ -568,6 +601,5 @@ async fn a_backup_is_after_the_takeover_even_if_zookeeper_had_a_large_epoch() {
     fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
     let (code, text) = run(&["import", &site.cfg(), "--from", &backup]);
     assert!(code == Some(0) && !text.contains("predates"), "{text}");
-    assert!(text.contains("import it with --end-sessions"), "{text}");
     assert!(has_node(&site.spawn(), "/after").await);
 }
