@@ -3,14 +3,24 @@
 use nix::unistd::{SysconfVar, sysconf};
 use std::fs;
 use std::sync::LazyLock;
+use std::time::Duration;
 
-/// The host's boot time in Unix seconds. It is read once, because it moves when the clock is set,
+/// The host's boot time since the Unix epoch. It is read once, because it moves when the clock is set,
 /// which would look like a restart of the process.
-static BOOT_TIME: LazyLock<Option<u64>> = LazyLock::new(|| {
-    let stat = fs::read_to_string("/proc/stat").ok()?;
-    let time = stat.lines().find_map(|line| line.strip_prefix("btime "))?;
-    time.parse().ok()
-});
+static BOOT_TIME: LazyLock<Option<Duration>> = LazyLock::new(read_boot_time);
+
+/// Uses the clocks, because the systemd unit hides `/proc/stat`.
+#[cfg(target_os = "linux")]
+fn read_boot_time() -> Option<Duration> {
+    use nix::time::ClockId;
+    let read = |clock: ClockId| clock.now().ok().map(Duration::from);
+    read(ClockId::CLOCK_REALTIME)?.checked_sub(read(ClockId::CLOCK_BOOTTIME)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_boot_time() -> Option<Duration> {
+    None
+}
 
 pub struct Usage {
     pub cpu_seconds: f64,
@@ -29,9 +39,10 @@ impl Usage {
         let field = |number: usize| fields.split(' ').nth(number - 3)?.parse::<u64>().ok();
         let constant = |name| u64::try_from(sysconf(name).ok()??).ok();
         let ticks_per_second = constant(SysconfVar::CLK_TCK)?;
+        let since_boot = Duration::from_millis(field(22)? * 1000 / ticks_per_second);
         Some(Usage {
             cpu_seconds: (field(14)? + field(15)?) as f64 / ticks_per_second as f64,
-            start_unix_seconds: (*BOOT_TIME)? + field(22)? / ticks_per_second,
+            start_unix_seconds: ((*BOOT_TIME)? + since_boot).as_secs(),
             resident_bytes: field(24)? * constant(SysconfVar::PAGE_SIZE)?,
             virtual_bytes: field(23)?,
             threads: field(20)?,
