@@ -31,7 +31,8 @@ if [ -z "$root" ]; then
   id gamekeeper > /dev/null 2>&1 ||
     useradd --system --home-dir /var/lib/gamekeeper --shell /usr/sbin/nologin gamekeeper
   chown gamekeeper: /var/lib/gamekeeper
-  chgrp gamekeeper /etc/gamekeeper/zoo.cfg
+  # With reconfigEnabled, the server's user owns the directory, and could link zoo.cfg to any file.
+  chgrp -h gamekeeper /etc/gamekeeper/zoo.cfg
 fi
 if [ -n "$root" ] || [ -d /run/systemd/system ]; then
   install -D -m 644 "$here/gamekeeper.service" "$root/etc/systemd/system/gamekeeper.service"
