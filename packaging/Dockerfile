@@ -1,5 +1,5 @@
 # docker build -f packaging/Dockerfile -t gamekeeper .
-# docker run -p 2181:2181 -v data:/data -v datalog:/datalog gamekeeper
+# docker run -p 2181:2181 -v data:/data gamekeeper
 #
 # The image has the paths, user, ports, variables and commands of the `zookeeper` image.
 #
@@ -7,7 +7,7 @@
 # Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in the simulator's output.
 #
 # The build stage and the base image use the same Debian release, so that the binaries find a
-# matching C library. Another BASE needs bash, useradd, namei and setpriv.
+# matching C library. Another BASE needs bash, useradd, namei, setpriv and setsid.
 ARG BASE=runtime
 FROM rust:1.100-slim-trixie AS build
 COPY . /src

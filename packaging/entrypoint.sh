@@ -8,8 +8,9 @@ fail() { echo "gamekeeper: $*" >&2; exit 2; }
 has_own_data() { [ -n "$(ls -A "$1/gamekeeper" 2> /dev/null)" ]; }
 has_data() { has_own_data "$1" || [ -e "$1/version-2" ]; }
 has_settings() { [ -e "$1/zoo.cfg" ] || [ -e "$1/java.env" ] || [ -e "$1/zookeeper-env.sh" ]; }
-# KEY: prints the value in the configuration file, which need not be written yet.
-configured() { configuration | sed -nE "s/^\s*$1[=:[:space:]]+(.*\S).*/\1/p" | tail -n 1; }
+# KEY: prints the path in the configuration file, which need not be written yet. The server's user may have written
+# the path, so a command of root must not take it for an option.
+configured() { configuration | sed -nE "s/^\s*$1[=:[:space:]]+(.*\S).*/\1/p" | sed -n 's,^[-(!],./&,; $p'; }
 configuration() { if is_generated; then each_setting setting; else cat "$cfg" 2> /dev/null || :; fi; }
 is_generated() { [ "$cfg" = "$data/generated/zoo.cfg" ] || ! [[ -e $cfg || -L $cfg ]]; }
 
@@ -34,6 +35,27 @@ locate() {
   # `docker exec` may be able to write to a directory to which the server's user could not.
   [[ -e $cfg || -L $cfg || -w $conf && ${0##*/} != zkServer.sh ]] || cfg=$data/generated/zoo.cfg
   export ZOOCFGDIR=$conf
+  # The image itself sets ZOO_DATA_LOG_DIR=/datalog, so that value is not the operator's choice.
+  generated_log=$log
+  if [ "$log" = /datalog ] && is_generated && is_place_of_log "$(configured dataDir)"; then generated_log=; fi
+}
+
+# DATA_DIR: true if the log belongs there rather than in /datalog. Once the server has stored data, only that data
+# decides, because a server that looks for its log elsewhere takes it for lost.
+is_place_of_log() {
+  local own=$1/gamekeeper stored=''
+  if [ -e "$own" ]; then
+    # An interrupted first start leaves only the names that this omits.
+    stored=$(find "$own/" -mindepth 1 -maxdepth 1 ! -name '.*' ! -name '*.tmp' ! -name 'log-id*' -printf '/%f' 2> /dev/null) || return
+  fi
+  if [[ $stored == */log.* ]]; then
+    return 0
+  elif [ -n "$stored" ]; then
+    # This file names the directory in which the log was last.
+    ! has_data /datalog && grep -qsxF "$own" "$own"/expected-log{,.copy}
+  else
+    [[ ! -e $1/version-2 && -z $(ls -A /datalog 2> /dev/null) && $(lifetime_of "$own") -gt $(lifetime_of /datalog) ]]
+  fi
 }
 
 # KEY VALUE [DEFAULT]: prints a line of zoo.cfg, unless ZOO_CFG_EXTRA overrides it.
@@ -45,7 +67,7 @@ setting() {
 # COMMAND: calls COMMAND KEY VALUE DEFAULT for each variable, and prints the lines that variables contain.
 each_setting() {
   $1 dataDir "$data" /data
-  [ -z "$log" ] || $1 dataLogDir "$log" /datalog
+  [ -z "$generated_log" ] || $1 dataLogDir "$generated_log" /datalog
   $1 tickTime "${ZOO_TICK_TIME:-}" 2000
   $1 initLimit "${ZOO_INIT_LIMIT:-}" 5
   $1 syncLimit "${ZOO_SYNC_LIMIT:-}" 2
@@ -109,6 +131,9 @@ prepare() {
     make_directory "$within"
     [ -z "$log" ] || make_directory "$log"
     write_file "$within" "$cfg" <<< "$(each_setting setting)"
+    if [[ $log == /datalog && -z $(configured dataLogDir) && $(lifetime_of /datalog) != 0 ]]; then
+      warn "the log is in $(configured dataDir), so the server does not use the volume at /datalog"
+    fi
   fi
   [[ -f $cfg && -r $cfg ]] || fail "$cfg is not a file that user $EUID can read: check its mount and its owner"
   if [ ! -e "$data/myid" ]; then
@@ -120,19 +145,29 @@ prepare() {
   fi
 }
 
-# DIRECTORY: prints the mount point that holds it, unless that is the image or an anonymous volume. Docker
-# creates such volumes for /data and /datalog, and a new container gets new ones.
+# DIRECTORY: prints the source directory, the mount point and the details of the volume that holds it, unless that
+# is the image or an anonymous volume. Docker creates such volumes for /data and /datalog, and a new container gets
+# new ones.
 volume_of() {
-  local path root point deepest='' volume=''
+  local path root point details deepest='' volume=''
   path=$(realpath -m "$1")
-  while read -r _ _ _ root point _; do
+  while read -r _ _ _ root point details; do
     if [[ $path/ == "$point"/* && ${#point} -ge ${#deepest} ]]; then
       deepest=$point
-      volume=$point
+      volume="$root $point $details"
       [[ ! $root =~ /[0-9a-f]{64}/_data$|/volumes/[0-9a-f]{64}$ ]] || volume=
     fi
   done < /proc/self/mountinfo
   echo "$volume"
+}
+
+# DIRECTORY: prints 0 if its content ends with the container, 1 if it ends with the pod, and 2 if it lasts.
+lifetime_of() {
+  case $(volume_of "$1") in
+    '' | '/ '*' - tmpfs '*) echo 0 ;;
+    */kubernetes.io~empty-dir/*) echo 1 ;;
+    *) echo 2 ;;
+  esac
 }
 
 # Fails if a volume is meant for ZooKeeper's data, but the server's writes would end with the container.
@@ -144,8 +179,8 @@ check_volumes() {
   used=$(configured dataDir)
   used_log=$(configured dataLogDir)
   [ -n "$used" ] || return 0
-  data_volume=$(volume_of "$used/gamekeeper")
-  log_volume=$(volume_of "${used_log:-$used}/gamekeeper")
+  read -r _ data_volume _ <<< "$(volume_of "$used/gamekeeper")"
+  read -r _ log_volume _ <<< "$(volume_of "${used_log:-$used}/gamekeeper")"
   [[ -z $data_volume || -z $log_volume ]] || return 0
   while read -r _ _ _ _ point _; do
     if [[ $point =~ $paths && $point != "$data_volume" && $point != "$log_volume" && -n $(volume_of "$point") ]]; then
@@ -271,7 +306,7 @@ check_data() {
 
 # Reports settings that the server would not use, and passes on those that are not in zoo.cfg.
 check_settings() {
-  local name ignored
+  local name ignored flags
   ignored=$(each_setting unless_default | grep -vxFf "$cfg" | sed -n 's/=.*//p' | paste -sd ' ')
   [ -z "$ignored" ] || warn "$cfg takes precedence, so the variables for these keys have no effect: $ignored"
   for name in "${!ZOO_@}" "${!ZOOKEEPER_@}"; do
@@ -283,23 +318,59 @@ check_settings() {
     fail "a script in $ZOOCFGDIR sets ZOOCFG or ZOOCFGDIR: set the variable on the container instead"
   fi
   # The server reads these variables, but the `zookeeper` image does not, so they must not grant anything.
-  if properties JAVA_OPTS KAFKA_OPTS EXTRA_ARGS | grep -qE '^zookeeper[^=]*\.(skipACL|super)'; then
+  flags=$(properties JAVA_OPTS KAFKA_OPTS EXTRA_ARGS)
+  if grep -qE '^zookeeper[^=]*\.(skipACL|super)' <<< "$flags"; then
     fail "JAVA_OPTS, KAFKA_OPTS or EXTRA_ARGS sets skipACL or a super user: remove the flag, or move it to JVMFLAGS"
   fi
   # zoo.cfg and all other JVM flags take precedence over these.
-  local flags=-Dzookeeper.gamekeeper.publicAdminServer=true
+  flags=-Dzookeeper.gamekeeper.publicAdminServer=true
   [ -z "${ZOO_TAKEOVER:-}" ] || flags+=" -Dzookeeper.gamekeeper.takeover=$ZOO_TAKEOVER"
   [ -z "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ] || flags+=" -Dzookeeper.datadir.autocreate=false"
   export JAVA_TOOL_OPTIONS="$flags ${JAVA_TOOL_OPTIONS:-}"
 }
 
-# VARIABLE…: prints the JVM flags in these variables as a properties file. It runs in a subshell.
+# VARIABLE…: prints the JVM flags in these variables as a properties file. The server's user can write the scripts
+# that set them, or what those call, so root runs the scripts as that user, and without root's terminal.
 properties() {
-  set +eu
+  local script scripts=() runner=() owner user=$EUID
+  for script in "$conf"/{zookeeper-env.sh,java.env}; do [ ! -e "$script" ] || scripts+=("$script"); done
+  if [[ $EUID == 0 && ${#scripts[@]} != 0 ]]; then
+    owner=$(stat -c %u:%g "$(configured dataDir)/gamekeeper" 2> /dev/null) || :
+    [[ $owner == [1-9]* ]] || owner=1000:1000
+    user=${owner%:*} owner=${owner/%:0/:1000} # Root's group has rights that the server may lack.
+    runner=(setsid --wait setpriv --reuid "$user" --regid "${owner#*:}" --clear-groups --no-new-privs)
+  fi
+  for script in "${scripts[@]}"; do
+    ! "${runner[@]}" test -r "$script" || continue
+    # Without the script's flags, a client could connect in plaintext.
+    { [ "$EUID" = 0 ] && can_only_root_change "${scripts[@]}"; } ||
+      fail "user $user cannot read $script: change its owner or mode. Root runs it only if no other user can write it" \
+        "or its directory"
+    runner=()
+  done
+  "${runner[@]}" bash -fc "$(declare -f print_flags); print_flags \"\$@\"" bash "$*" "${scripts[@]}" < /dev/null ||
+    fail "a script in $conf has exited with code $?: correct it"
+}
+
+# VARIABLES SCRIPT…: sources the scripts, and prints the flags in the variables.
+print_flags() {
+  local names_of_flags=$1
   # shellcheck disable=SC1090 # The operator mounts these files.
-  for script in "$conf"/{zookeeper-env.sh,java.env}; do [ ! -e "$script" ] || . "$script" > /dev/null; done
-  for name; do
+  for script in "${@:2}"; do . "$script" > /dev/null; done
+  set +eu
+  for name in $names_of_flags; do
     for flag in ${!name//\\/\\\\}; do printf '%s\n' "${flag#-D}"; done
+  done
+}
+
+# FILE…: true if no ordinary user can change these files, or the directories and links on the way to them.
+can_only_root_change() {
+  local file route
+  for file; do
+    [[ $file == /* ]] || file=$PWD/$file
+    route=$(namei -om "$file") || return
+    # Each step is root's, and is a link, a sticky directory, or writable only by its owner.
+    ! grep -qvE '^f: |^ +(l.{9}|d.{8}t|[-d].{4}-..-.) +root ' <<< "$route" || return
   done
 }
 
@@ -352,8 +423,9 @@ server() {
       exec gamekeeper "$cfg"
       ;;
     status)
-      exec gamekeeper status --local "$cfg" --client-configuration \
-        <(properties {SERVER_,CLIENT_,}JVMFLAGS; echo zookeeper.client.secure=true)
+      local flags
+      flags=$(properties {SERVER_,CLIENT_,}JVMFLAGS)
+      exec gamekeeper status --local "$cfg" --client-configuration <(printf '%s\n' "$flags" zookeeper.client.secure=true)
       ;;
     version) exec gamekeeper --version ;;
     *) fail "zkServer.sh $action: use start-foreground, status or version, and let the container engine stop the server" ;;

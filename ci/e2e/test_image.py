@@ -67,7 +67,7 @@ class Container:
         self.log = home / "log"
         (home / "hosts").write_text(host.hosts)
         variables = [*config["Env"], *(f"{key}={value}" for key, value in variables.items())]
-        self.enter = ["chroot", "--userspec", user, home / "root", "env", "-iC", config["WorkingDir"], *variables]
+        self.user, self.enter = user, [home / "root", "env", "-iC", config["WorkingDir"], *variables]
         script = f"""cd {home}; hostname {name}; mkdir layer root; mount -t tmpfs none layer; mkdir layer/upper layer/work
             mount -t overlay -o lowerdir={IMAGE}/root,upperdir=layer/upper,workdir=layer/work none root
             mount --rbind /dev root/dev; mount --rbind /proc root/proc; cp hosts root/etc\n"""
@@ -75,13 +75,15 @@ class Container:
         if entrypoint:
             (home / "entrypoint").write_text(entrypoint)
             script += "cp entrypoint root/docker-entrypoint.sh\n"
-        start = ["unshare", "-mu", "sh", "-ec", script + 'exec "$@"', "sh", *self.enter, *config["Entrypoint"]]
+        script += f'exec chroot --userspec {user} "$@"'
+        start = ["unshare", "-mu", "sh", "-ec", script, "sh", *self.enter, *config["Entrypoint"]]
         with open(self.log, "w") as log:
             self.process = host.spawn(name, start + (command or config["Cmd"]), stdout=log, stderr=log)
 
-    def exec(self, script):
+    def exec(self, script, user=None):
         """Returns the output of a command that has succeeded, or None."""
-        command = ["nsenter", "-t", str(self.process.pid), "-m", "-n", "-u", *self.enter, "sh", "-c", script]
+        enter = ["chroot", "--userspec", user or self.user, *self.enter]
+        command = ["nsenter", "-t", str(self.process.pid), "-m", "-n", "-u", *enter, "sh", "-c", script]
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         print(script, "->", done.stdout)
         return None if done.returncode else done.stdout or "ok"
@@ -120,7 +122,7 @@ def host(tmp_path):
         yield Host(tmp_path, cleanup)
 
 
-@pytest.mark.parametrize("volumes", [BOTH, [HOST_DATA]])
+@pytest.mark.parametrize("volumes", [BOTH, ["/data"], [HOST_DATA]])
 @pytest.mark.parametrize("user", ["0:0", "1000:1000", "4711:4711"])
 def test_data_outlives_the_container(host, volumes, user):
     for path in volumes:
@@ -142,10 +144,44 @@ def test_data_that_would_be_ignored_stops_the_start(host):
     assert HOST_DATA in Container(host, [HOST_DATA], ZOO_CFG_EXTRA="dataDir=/logs").error()
 
 
-def test_a_log_in_the_data_volume_is_not_moved_to_an_anonymous_volume(host):
-    Container(host, ["/data"], ZOO_DATA_LOG_DIR="/data").write_and_stop()
-    assert "dataLogDir" in Container(host, ["/data"]).error()
-    assert Container(host, ["/data"], ZOO_DATA_LOG_DIR="/data").has_write()
+@pytest.mark.parametrize("first", [{}, {"ZOO_DATA_LOG_DIR": "/data"}])
+@pytest.mark.parametrize(
+    "volumes, variables", [(["/data"], {}), (BOTH, {}), (["/data"], {"ZOO_DATA_LOG_DIR": "/data"})]
+)
+def test_a_log_in_the_data_volume_stays_there(host, first, volumes, variables):
+    Container(host, ["/data"], **first).write_and_stop()
+    server = Container(host, volumes, **variables)
+    assert server.has_write() and server.exec("zkServer.sh status")
+    assert not list(host.volume("/datalog").iterdir())
+    assert ("WARN" in server.log.read_text()) == (volumes == BOTH)
+
+
+@pytest.mark.parametrize("volumes", [["/data"], BOTH])
+def test_commands_find_the_log_in_the_data_volume(host, volumes):
+    def run(volumes, arguments):
+        return Container(host, [*volumes, "/backup"], command=["gamekeeper", *arguments.split()], **member).output()
+
+    member = {"ZOO_STANDALONE_ENABLED": "false"}  # `recover` needs it.
+    Container(host, ["/data"], **member).write_and_stop()
+    run(volumes, "recover /conf/zoo.cfg --accept-loss")
+    run(volumes, "export /conf/zoo.cfg --to /backup")
+    (host.volume("/data") / "gamekeeper").rename(host.volume("/data") / "before")
+    run(["/data"], "import /conf/zoo.cfg --from /backup")
+    assert Container(host, volumes, command=["sh", "-c", "exec zkServer.sh start-foreground"]).has_write()
+
+
+@pytest.mark.parametrize("script", ["java.env", "zookeeper-env.sh"])
+@pytest.mark.parametrize("user, expected", [("0:0", "1000:1000"), ("4711:4712", "4711:4712")])
+def test_root_runs_a_script_of_the_server_user_as_that_user(host, script, user, expected):
+    volumes = ["/conf", *BOTH]
+    for path in volumes:
+        sh(f"chown {expected} {host.volume(path)}")
+    server = Container(host, volumes, user=user).ready()
+    (host.volume("/conf") / script).write_text('echo "$(id -u):$(id -G)" >> /data/users\n')
+    assert server.exec(
+        "zkServer.sh status && zkCli.sh ls / && /docker-entrypoint.sh gamekeeper check /conf/zoo.cfg", "0:0"
+    )
+    assert (host.volume("/data") / "users").read_text().splitlines() == [expected] * 3
 
 
 def test_zookeeper_data_is_taken_over_only_on_request(host):

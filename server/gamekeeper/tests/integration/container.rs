@@ -111,6 +111,119 @@ fn a_data_volume_that_the_server_would_ignore_stops_it() {
     }
 }
 
+/// True if the generated configuration has no `dataLogDir`. `data` and `log` are the mounts of the
+/// two directories, each a source directory and a file system type, or empty. Each of
+/// `files` is `NAME` or `NAME=TEXT`.
+fn is_log_with_data(data: &str, log: &str, files: &[&str], variables: &[(&str, &str)]) -> bool {
+    let dir = temp_dir();
+    let at = |name: &str| format!("{}/{name}", dir.path().display());
+    let mut start = entrypoint(dir.path());
+    let script = fs::read_to_string(at("start")).expect("reads");
+    fs::write(at("start"), script.replace("/datalog", &at("log"))).expect("writes");
+    for file in files {
+        let (name, text) = file.split_once('=').unwrap_or((file, ""));
+        let file = dir.path().join(name);
+        fs::create_dir_all(file.with_file_name("")).expect("makes a directory");
+        fs::write(file, text.replace("DIR/", &at(""))).expect("writes");
+    }
+    let mounts = [(data, "data"), (log, "log")].map(|(mount, name)| match mount.split_once(' ') {
+        Some((source, kind)) => format!("1 1 0:0 {source} {} rw - {kind} a rw", at(name)),
+        None => "1 1 0:0 / / rw - overlay a rw".into(),
+    });
+    let output = start
+        .arg("true")
+        .envs([
+            ("ZOO_DATA_DIR", at("data")),
+            ("ZOO_DATA_LOG_DIR", at("log")),
+        ])
+        .env("MOUNTS", mounts.join("\n"))
+        .envs(
+            variables
+                .iter()
+                .map(|(name, value)| (name, value.replace("DIR/", &at("")))),
+        )
+        .output()
+        .expect("runs");
+    assert!(output.status.success(), "{output:?}");
+    !fs::read_to_string(at("zoo.cfg"))
+        .expect("is written")
+        .contains("dataLogDir")
+}
+
+const NAMED: &str = "/volumes/data/_data ext4";
+
+#[test]
+fn a_new_log_goes_to_the_data_volume_if_that_lasts_longer() {
+    let anonymous = &format!("/volumes/{:064}/_data ext4", 0);
+    let empty_dir = "/kubelet/pods/1/volumes/kubernetes.io~empty-dir/a ext4";
+    for (data, log, expected) in [
+        (NAMED, "", true),
+        (NAMED, anonymous, true),
+        (NAMED, "/ tmpfs", true),
+        (NAMED, empty_dir, true),
+        ("/ xfs", anonymous, true),
+        ("/of-the-host tmpfs", anonymous, true),
+        (empty_dir, anonymous, true),
+        (NAMED, NAMED, false),
+        (NAMED, "/of-the-host tmpfs", false),
+        (empty_dir, empty_dir, false),
+        (anonymous, anonymous, false),
+        ("/ tmpfs", anonymous, false),
+        ("", NAMED, false),
+    ] {
+        assert_eq!(
+            is_log_with_data(data, log, &[], &[]),
+            expected,
+            "{data}, {log}"
+        );
+    }
+}
+
+#[test]
+fn the_operator_may_choose_the_directories_beside_a_single_volume() {
+    for (name, value, expected) in [
+        ("ZOO_DATA_LOG_DIR", "DIR/other", false),
+        ("ZOO_CFG_EXTRA", "dataLogDir=DIR/log", false),
+        ("ZOO_CFG_EXTRA", "dataDir=DIR/other", false),
+        ("ZOO_CFG_EXTRA", "dataDir=DIR/data/below", true),
+        ("ZOO_DATA_DIR", "DIR/data/below", true),
+    ] {
+        assert_eq!(
+            is_log_with_data(NAMED, "", &[], &[(name, value)]),
+            expected,
+            "{name}={value}"
+        );
+    }
+}
+
+#[test]
+fn stored_data_decides_where_the_log_is() {
+    let segment = "data/gamekeeper/log.1";
+    let joint = "data/gamekeeper/expected-log=1\nused\nDIR/data/gamekeeper\n";
+    let separate = "data/gamekeeper/expected-log=1\nused\nDIR/log/gamekeeper\n";
+    for (log, files, expected) in [
+        (NAMED, &[segment, separate][..], true),
+        (NAMED, &[segment, "log/gamekeeper/log.1"], true),
+        (NAMED, &[joint], true),
+        (NAMED, &[joint, "log/gamekeeper/log.1"], false),
+        ("", &[separate], false),
+        ("", &["data/version-2/snapshot"], false),
+        ("", &["log/version-2/log"], false),
+        ("", &["data/myid", "data/before/epoch"], true),
+        (
+            "",
+            &["data/gamekeeper/.lock", "data/gamekeeper/log-id"],
+            true,
+        ),
+    ] {
+        assert_eq!(
+            is_log_with_data(NAMED, log, files, &[]),
+            expected,
+            "{files:?}"
+        );
+    }
+}
+
 #[test]
 fn the_members_of_another_image_stop_a_standalone_server() {
     for (name, value) in [
@@ -228,6 +341,69 @@ fn an_entrypoint_run_as_root_follows_no_link_of_another_user() {
         assert_eq!(target.metadata().expect("exists").uid(), 0, "{output:?}");
         assert_eq!(target.read_dir().expect("lists").count(), 0, "{output:?}");
     }
+}
+
+#[test]
+#[ignore = "needs root; ci/check.sh runs it"]
+fn an_entrypoint_run_as_root_sources_only_what_no_other_user_can_write() {
+    for (setup, expected) in [
+        ("true", "1000"),
+        ("chown 1000 . java.env", "1000"),
+        ("chmod 600 java.env", "0"),
+        ("chmod 600 java.env; chmod 1777 .", "0"),
+        ("chmod 600 java.env; chown 1000 .", ""),
+        ("chmod 600 java.env; chmod 775 .", ""),
+        ("chmod 620 java.env", ""),
+        ("chmod 0 java.env; chown 1000 java.env", ""),
+        (
+            "chmod 600 java.env; install -o 1000 /dev/null zookeeper-env.sh",
+            "",
+        ),
+        (
+            "chmod 600 java.env; install -do 1000 a; mv java.env a; ln -s a/java.env",
+            "",
+        ),
+    ] {
+        let dir = temp_dir();
+        let script = format!("chmod 755 .; umask 22; echo 'id -u >&2' > java.env; {setup}");
+        let status = Command::new("sh")
+            .args(["-ec", &script])
+            .current_dir(&dir)
+            .status();
+        assert!(
+            status.expect("runs").success(),
+            "this test must run as root"
+        );
+        let output = entrypoint(dir.path())
+            .args(["gamekeeper", "--version"])
+            .output()
+            .expect("runs");
+        let text = String::from_utf8(output.stderr).expect("is UTF-8");
+        assert_eq!(
+            output.status.success(),
+            !expected.is_empty(),
+            "{setup}: {text}"
+        );
+        if expected.is_empty() {
+            assert!(
+                text.starts_with("gamekeeper: user 1000 cannot read"),
+                "{setup}: {text}"
+            );
+        } else {
+            assert_eq!(text.trim(), expected, "{setup}");
+        }
+    }
+}
+
+#[test]
+fn a_path_in_the_configuration_is_no_option_of_a_command() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("zoo.cfg"), "dynamicConfigFile=-ewplanted\n").expect("writes");
+    let output = entrypoint(dir.path())
+        .arg("true")
+        .current_dir(&dir)
+        .output();
+    assert!(!dir.path().join("planted").exists(), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
