@@ -31,6 +31,7 @@ rustup component list --installed 2>/dev/null | grep -q '^clippy' || rustup comp
 
 # Both installations need this package, and apt-get cannot run twice concurrently.
 python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
+source ci/steps/use-node.sh
 # The installations are network-bound, so they run in the background.
 ci/server/install-clients.sh &
 installing_clients=$!
@@ -61,6 +62,9 @@ check_simulator() {
 
     step "the verdict and the page of the nightly run"
     SIM=$binaries/sim nice -n 19 python3 -B ci/nightly/test_nightly.py
+
+    step "the installers, the linters and the patches of mutants"
+    nice -n 19 python3 -B ci/steps/test_scripts.py
 
     step "determinism"
     MODES="debug-jobs-2 debug-alone" nice -n 19 ci/simulator/determinism.sh 2

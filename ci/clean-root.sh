@@ -20,7 +20,7 @@ build_base() {
     local packages=(bzip2 ca-certificates curl dpkg-dev file g++ git make netbase patch pkg-config procps
         python3 tini unzip xz-utils)
     ci/steps/install-packages.sh mmdebstrap
-    rm -rf "$base.partial"
+    rm -rf "$base" "$base.partial"
     mmdebstrap --quiet --variant=minbase --include="${packages[*]}" --dpkgopt=force-unsafe-io bookworm "$base.partial" - <<END
 Types: deb
 URIs: ${DEBIAN_MIRROR:-http://deb.debian.org/debian}
@@ -47,8 +47,8 @@ share() {
 # The copy keeps the path and the modification times, so that Cargo's output stays valid.
 copy_checkout() {
     mkdir -p "$ROOT/checkout" "$tree$PWD"
-    [ -d "$ROOT/checkout/.git" ] || git clone --quiet --no-checkout . "$ROOT/checkout"
-    git -C "$ROOT/checkout" fetch --quiet origin HEAD
+    git -C "$ROOT/checkout" init --quiet
+    git -C "$ROOT/checkout" fetch --quiet --force --tags --update-shallow "$PWD" HEAD
     git -C "$ROOT/checkout" reset --quiet FETCH_HEAD
     git ls-files -z --cached --others --exclude-standard |
         tar --null --files-from - --ignore-failed-read --format=posix -c | tar -C "$ROOT/checkout" -x
@@ -110,7 +110,7 @@ if [ "${1:-}" = --enter ]; then enter "${@:2}"; fi
 [ "$(id -u)" = 0 ] || fail "run this script as root, because it mounts file systems"
 hash rustup micromamba || fail "install rustup and micromamba, which the workflows provide to every job"
 mkdir -p target runs/clean-root
-[ -d "$base" ] || build_base
+[ -f "$base/etc/debian_version" ] || build_base
 if [ -z "${ROOT:-}" ]; then
     ROOT=$(mktemp -d "$base.XXXXXX")
     trap 'rm -rf --one-file-system "$ROOT"' EXIT

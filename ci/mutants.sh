@@ -131,11 +131,29 @@ complain() {
     exit_code=1
 }
 
+# PATCH: prints the files that a patch names.
+list_patched() { git apply --numstat "$1" | cut -f 3; }
+
+# PATCH: applies a patch to the repository in the current directory. `git apply` can succeed without
+# changing anything, and the correct server would then be tested as a mutant.
+apply_patch() {
+    local before
+    before=$(list_patched "$1" | xargs -rd '\n' cksum 2>&1) || true
+    git apply "$1" || return
+    [ "$(list_patched "$1" | xargs -rd '\n' cksum 2>&1)" != "$before" ] || { echo "$1 changes nothing" >&2; return 1; }
+}
+
 check_patches() {
     local name patch scenario search searches=core/src/replication
+    scratch=$(mktemp -d)
+    trap 'rm -rf "$scratch"' EXIT
+    git -C "$scratch" init -q
     for name in "${mutants[@]}"; do
         patch=ci/mutants/$name.patch
-        git apply --check "$patch" || complain "$patch no longer applies; update it"
+        rm -rf "${scratch:?}"/*
+        # `cp` fails for a file that the patch creates.
+        list_patched "$patch" | xargs -rd '\n' cp --parents -t "$scratch" 2>/dev/null || true
+        (cd "$scratch" && apply_patch "$here/$patch") || complain "$patch no longer applies; update it"
         scenario=$(header scenario "$patch")
         [ -z "$scenario" ] || [ -e "$scenario" ] || complain "$patch names $scenario, which does not exist"
         search=$(header search "$patch")
@@ -161,7 +179,8 @@ check_scenarios() {
 update_copy() {
     local copy=$root/copy file
     mkdir -p "$copy"
-    [ -d "$copy/.git" ] || git -C "$copy" init -q
+    # Inside another repository, `git apply` would skip every file. GitHub's cache leaves a .git without files.
+    git -C "$copy" init -q
     git ls-files -z --cached --others --exclude-standard -- ':!ci' ':!docs' | while IFS= read -r -d '' file; do
         [ -f "$file" ] || continue
         cmp -s "$file" "$copy/$file" || { mkdir -p "$copy/$(dirname "$file")"; cp "$file" "$copy/$file"; }
@@ -284,11 +303,11 @@ if ! build unmutated; then
 fi
 if [ $mode = sweep ]; then say mutant seed tried verdict; else say scenario test sweep verdict; fi
 for name in "${mutants[@]}"; do
-    if git apply "$here/ci/mutants/$name.patch" 2>"$root/$name.log"; then
+    if apply_patch "$here/ci/mutants/$name.patch" 2>"$root/$name.log"; then
         run_mutant "$name" || exit_code=1
         git apply -R "$here/ci/mutants/$name.patch"
     else
-        say "$name" - - "THE PATCH NO LONGER APPLIES"
+        say "$name" - - "THE PATCH NO LONGER APPLIES (see $root/$name.log)"
         exit_code=1
     fi
 done

@@ -9,9 +9,7 @@
 set -euo pipefail
 tool=$(dirname "$0")/random-mutants
 venv=$("$(dirname "$0")/steps/cargo-output.sh" target)/random-mutants-venv
-python3 -c 'import ensurepip' 2>/dev/null || "$(dirname "$0")/steps/install-packages.sh" python3-venv
-[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-"$venv/bin/pip" install -q --disable-pip-version-check tree-sitter==0.27.0 tree-sitter-rust==0.24.2
+"$(dirname "$0")/steps/install-python.sh" "$venv" tree-sitter==0.27.0 tree-sitter-rust==0.24.2
 if [ "$*" = --test ]; then
     exec "$venv/bin/python" -B -m unittest discover -s "$tool"
 fi

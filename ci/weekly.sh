@@ -101,9 +101,7 @@ build_release() { release=$(PROFILE=release ci/steps/build.sh); }
 e2e() {
     local venv=$target/clients
     build_release
-    install_packages python3-venv
-    python3 -m venv "$venv"
-    "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5
+    ci/steps/install-python.sh "$venv" kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5
     PYTHONDONTWRITEBYTECODE=1 "${@:2}" "$venv/bin/pytest" -q -s -p no:cacheprovider "ci/e2e/test_$1.py"
 }
 

@@ -20,7 +20,10 @@ jobs:
       # The default seccomp profile forbids the personality(2) call that sim-exec needs.
       options: --init --security-opt seccomp=unconfined
     steps:
+      # ci/steps/lint-scripts.sh compares its list of exemptions with the earlier versions.
       - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
       # The checkout belongs to the runner's user, not to the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2

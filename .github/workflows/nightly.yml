@@ -3,7 +3,8 @@
 name: nightly
 on:
   schedule:
-    - cron: "0 1 * * *"
+    # GitHub delays or drops scheduled runs under load, which peaks at the full hour.
+    - cron: "23 1 * * *"
   workflow_dispatch:
     inputs:
       budget:

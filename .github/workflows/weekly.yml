@@ -3,7 +3,7 @@
 name: weekly
 on:
   schedule:
-    - cron: "0 3 * * 6"
+    - cron: "41 3 * * 6"
   workflow_dispatch:
     inputs:
       scale:

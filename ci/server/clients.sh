@@ -17,6 +17,7 @@ target=$(ci/steps/cargo-output.sh target)
 unsupported="TestSASLGSSAPI or test_invalid_sasl_auth"
 ensemble="test_update_host_list or test_read_only or TestReconfig" # these need more than one server
 
+source ci/steps/use-node.sh
 ci/server/install-clients.sh
 binaries=${BINARIES:-$(ci/steps/build.sh)}
 work=$(mktemp -d)

@@ -36,6 +36,7 @@ SNAPSHOT_ZXID = 2_000_000
 DATA = b"x" * 100
 CREATE, DELETE, SET_DATA = 1, 2, 5
 SNAPSHOT_FILE = f"snapshot.{SNAPSHOT_ZXID:x}"
+LOG_FILE = f"log.{SNAPSHOT_ZXID + 1:x}"
 Usage = namedtuple("Usage", "cpu_seconds peak_bytes")
 
 
@@ -88,9 +89,9 @@ def log(rng):
 
 def generate(source):
     rng = random.Random(1)
-    source.mkdir(parents=True)
+    source.mkdir(parents=True, exist_ok=True)
     (source / SNAPSHOT_FILE).write_bytes(snapshot(rng))
-    (source / f"log.{SNAPSHOT_ZXID + 1:x}").write_bytes(log(rng))
+    (source / LOG_FILE).write_bytes(log(rng))
 
 
 def run(gamekeeper, command, *arguments):
@@ -110,7 +111,7 @@ def check(figure, ratio, reference, limit):
 
 def measure(gamekeeper, work):
     source, config = work / "version-2", work / "zoo.cfg"
-    if not source.exists():
+    if not (source / LOG_FILE).is_file():
         # In another process, because a child's `ru_maxrss` starts at the peak of its parent.
         with ProcessPoolExecutor(1) as executor:
             executor.submit(generate, source).result()

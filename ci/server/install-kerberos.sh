@@ -10,9 +10,8 @@ clients=$(ci/steps/cargo-output.sh target)/clients
 program=$PWD/ci/e2e/kerberos/identity.c
 
 ci/steps/install-packages.sh krb5-kdc krb5-admin-server krb5-user libkrb5-dev libsasl2-dev libsasl2-modules-gssapi-mit \
-  default-jdk-headless libzookeeper-java gcc python3-dev python3-venv
-python3 -m venv "$clients"
-"$clients/bin/pip" install -q --disable-pip-version-check pure-sasl==0.6.2 kerberos==1.3.1
+  default-jdk-headless libzookeeper-java gcc python3-dev
+ci/steps/install-python.sh "$clients" pure-sasl==0.6.2 kerberos==1.3.1
 
 [ ! "$clients/identity-c" -nt "$program" ] || exit 0
 work=$(mktemp -d)

@@ -10,13 +10,7 @@ packages=(mdbook=0.5.2 lychee=0.23.0 actionlint=1.7.12 shellcheck=0.11.0 cargo-d
 binaries=(mdbook lychee actionlint shellcheck cargo-deny helm)
 
 # Ruff's package on conda-forge would put another Python on the callers' PATH.
-ruff_version=0.17.9
-venv=$target/ruff
-if [ "$("$venv/bin/ruff" --version 2>/dev/null)" != "ruff $ruff_version" ]; then
-    python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
-    python3 -m venv --clear "$venv"
-    "$venv/bin/pip" install -q --disable-pip-version-check "ruff==$ruff_version"
-fi
+ci/steps/install-python.sh "$target/ruff" ruff==0.17.9
 
 if [ -e "$prefix/packages" ]; then
     [ "$(cat "$prefix/packages")" != "${packages[*]}" ] || exit 0

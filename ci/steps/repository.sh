@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the book, and checks the links in the documentation, the GitHub workflows, the Helm chart,
-# the runbooks, all shell and Python scripts, and the licences and sources of the dependencies. Compiles nothing.
+# the runbooks, the shell, Python and JavaScript files, and the licences and sources of the dependencies. Compiles nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
@@ -34,6 +34,7 @@ list_shell_scripts | sort -u | xargs -d '\n' shellcheck
 ruff=$target/ruff/bin/ruff
 "$ruff" check
 "$ruff" format --check
+ci/steps/lint-scripts.sh
 for values in packaging/helm/gamekeeper/values.yaml ci/packages/chart-values.yaml; do
     helm lint --strict packaging/helm/gamekeeper --values "$values"
     helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null

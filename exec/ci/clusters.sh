@@ -20,7 +20,11 @@ first=${SEED:-0}
 budget_seconds=1800
 failures=()
 ci/steps/install-packages.sh debian-archive-keyring jq python3 python3-pip
-[ -d exec/examples/clusters/deps/debian ] || exec/examples/clusters/install.sh
+installer=exec/examples/clusters/install.sh installed=exec/examples/clusters/deps/installed.sh
+if ! cmp -s $installer $installed; then
+    $installer
+    cp $installer $installed
+fi
 
 # SYSTEM COUNT [FLAG…]
 sweep() {

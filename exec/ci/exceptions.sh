@@ -7,7 +7,10 @@ harness=$(realpath "$(dirname "$0")")
 steps=$harness/../../ci/steps
 binaries=$(realpath "${1:-$("$steps/build.sh")}")
 command -v python3 >/dev/null || "$steps/install-packages.sh" python3
-command -v node >/dev/null || "$steps/install-packages.sh" nodejs
+# shellcheck source=ci/steps/use-node.sh
+source "$steps/use-node.sh"
+# A simulated machine has a PATH of its own.
+node=$(node -p process.execPath)
 command -v javac >/dev/null || "$steps/install-packages.sh" default-jdk-headless
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -46,7 +49,7 @@ END
 
 python='python3 -S server.py'
 java='java -ea -Xint -Xmx32m -XX:+UseSerialGC Server'
-for server in "$python" "$java" 'node server.js'; do
+for server in "$python" "$java" "$node server.js"; do
     expect 1 'uncaught exception' "$server assertion"
     expect 1 'uncaught exception' "$server other"
     expect 0 'after a connection failure' "$server refused"
@@ -58,9 +61,9 @@ expect 1 'uncaught exception' "$python other; true"
 expect 1 'uncaught exception' "$python closed"
 expect 0 'after a connection failure' "$python stopped"
 expect 1 'uncaught exception' "$python timeout"
-expect 0 'after a connection failure' 'node server.js fetch'
+expect 0 'after a connection failure' "$node server.js fetch"
 expect 1 'symptom    java.lang.AssertionError' "$java hook"
-expect 1 'symptom    AssertionError' 'node server.js rethrown'
+expect 1 'symptom    AssertionError' "$node server.js rethrown"
 modes=(multiline thread unterminated)
 # Later versions print an uncaught exception exactly as `traceback.print_exc()` does.
 if python3 -c 'import sys; sys.exit(sys.version_info >= (3, 13))'; then

@@ -80,6 +80,11 @@ def locked(path):
         yield
 
 
+def has_files(path):
+    """Return whether a path is a file or contains one. A cache may keep directories and links, but no files."""
+    return path.is_file() or any(entry.is_file() and not entry.is_symlink() for entry in path.rglob("*"))
+
+
 def create_inputs(inputs):
     def compile_c(source, target, *flags):
         (inputs / target).parent.mkdir(exist_ok=True)
@@ -118,7 +123,7 @@ def find_missing(inputs, system_file):
     built = [path for path in sorted(paths) if not path.startswith("target/systems/")]
     if built:
         subprocess.run([ROOT / "ci/steps/cargo-output.sh", "link", *built], check=True)
-    missing = [path for path in sorted(paths) if not (inputs / path).exists()]
+    missing = [path for path in sorted(paths) if not has_files(inputs / path)]
     for package in " ".join(re.findall(r"# Debian packages: (.*)", text)).split():
         if not any(Path("/var/lib/dpkg/info", package + it).exists() for it in (".list", ":amd64.list")):
             missing.append(package)
@@ -227,7 +232,7 @@ def compare(case, old, new, cached, out):
 
     with locked(cached):
         record(new, out)
-        if cached.exists():
+        if has_files(cached):
             differences = find_differences(cached, out)
             # Otherwise a file of the host, such as a library, may have changed since OLD ran.
             if not any(it.name == "inputs.sha256" for it in differences):
@@ -262,7 +267,8 @@ def main():
     inputs = work / "inputs"
     cache = work / f"old-{hashlib.sha256(args.old.read_bytes()).hexdigest()[:12]}"
     with locked(inputs), tempfile.TemporaryDirectory(dir=work) as scratch:
-        if not inputs.exists():
+        if not has_files(inputs / "conformance"):
+            shutil.rmtree(inputs, ignore_errors=True)
             create_inputs(Path(scratch, "inputs"))
             Path(scratch, "inputs").rename(inputs)
 

@@ -8,7 +8,10 @@ harness=$(realpath "$(dirname "$0")")
 steps=$harness/../../ci/steps
 binaries=$(realpath "${1:-$("$steps/build.sh")}")
 "$steps/install-packages.sh" busybox iproute2 musl-tools python3-pip
-command -v node >/dev/null || "$steps/install-packages.sh" nodejs
+# shellcheck source=ci/steps/use-node.sh
+source "$steps/use-node.sh"
+# A simulated machine has a PATH of its own.
+node=$(node -p process.execPath)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cp "$harness"/services/* "$work"
@@ -53,7 +56,7 @@ violation="invalid: assertion \`is reported\`"
 expect 1 "$violation" 'python3 -c "from antithesis.assertions import always; always(False, \"is reported\", dict())"'
 expect 1 "$violation" '{dir}/sdk'
 expect 0 valid '{dir}/coverage-glibc && {dir}/coverage-musl'
-expect 0 valid 'node {dir}/node.js'
+expect 0 valid "$node {dir}/node.js"
 expect 0 valid 'busybox nslookup db | grep -F 10.0.0.1'
 expect 0 valid 'busybox ip addr | grep "inet {ip}/8 .*eth0"'
 expect 0 valid 'ip addr | grep "inet {ip}/8 .*eth0"'

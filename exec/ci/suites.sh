@@ -20,12 +20,18 @@ root=$(realpath -m "${SUITES:-/var/cache/sim-exec-suites}")
 umask 022
 mkdir -p "$root"
 
-if [ ! -e "$root/python" ]; then
+if [ ! -f "$root/python/.installed" ]; then
+    rm -rf "$root/python"
     "$harness/install-systems.sh" bookworm/{python3.11-minimal,libpython3.11-{minimal,stdlib,testsuite}}
     cp -r "$steps/../../target/systems/bookworm/usr" "$root/python"
     # Otherwise every simulated process would compile the library again.
     "$root/python/bin/python3.11" -m compileall -q -x '/tests?/' "$root/python/lib/python3.11"
+    touch "$root/python/.installed"
 fi
-[ -e "$root/go" ] || micromamba create --quiet --yes --prefix "$root/go" --override-channels --channel conda-forge go-nocgo=1.26
+if [ ! -f "$root/go/.installed" ]; then
+    rm -rf "$root/go"
+    micromamba create --quiet --yes --prefix "$root/go" --override-channels --channel conda-forge go-nocgo=1.26
+    touch "$root/go/.installed"
+fi
 install -m 644 "$harness/suites/driver.py" "$root"
 exec python3 -B "$harness/suites/compare.py" "$sim" "$root" "$@"

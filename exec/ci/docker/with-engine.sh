@@ -14,12 +14,14 @@ plugins=$tools/usr/libexec/docker/cli-plugins
 
 install_tools() {
     "$steps/install-packages.sh" iproute2 iptables mmdebstrap runc
-    [ ! -d "$tools" ] || return 0
+    [ ! -f "$tools/usr/sbin/dockerd" ] || return 0
+    # GitHub's cache keeps the directories without their files. DOCKER_TOOLS may name a directory that is not ours.
+    [ -n "$(find "$tools" -type f -print -quit 2>/dev/null)" ] || rm -rf "$tools"
     rm -rf "$tools.partial"
     mkdir -p "$tools.partial"
     mmdebstrap --quiet --variant=extract --format=directory \
         --include=docker-buildx,docker-cli,docker-compose,docker.io trixie "$tools.partial" </dev/null
-    mv "$tools.partial" "$tools"
+    mv -T "$tools.partial" "$tools"
 }
 
 # Runs this script again as process 1 of new namespaces. Containers get cgroups below a new one.
