@@ -43,6 +43,8 @@ for dir in /tmp /var/tmp /dev/shm /var/lib/gamekeeper/temporary; do
     expect 1 failed restart_with dataDir=$dir/zookeeper
     expect 1 failed restart_with dataDir=$new dataLogDir=$dir/zookeeper
 done
+journalctl --sync
+expect 0 'do not last' journalctl --unit gamekeeper --lines 10
 
 # The leader of an ensemble has every metric that an alert or a panel names. Prometheus adds `up`, and Kubernetes `kube_*`.
 openssl req -x509 -nodes -subj /CN=localhost -keyout - 2>/dev/null |

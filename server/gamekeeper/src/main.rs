@@ -195,6 +195,11 @@ fn main() -> ExitCode {
                     ". The process has become uid {user}, the owner of its directories. Check where any symbolic link \
                      in that path leads, and then give that user dataDir and dataLogDir with their content"
                 );
+            } else if std::env::var_os("NOTIFY_SOCKET").is_some()
+                && (text.contains("Permission denied") || text.contains("Read-only file system"))
+            {
+                text += ". The systemd service can write only below /var/lib/gamekeeper and its unit's ReadWritePaths, \
+                         and cannot use /tmp, /var/tmp or /dev/shm, whose files do not last: check the paths in zoo.cfg";
             }
             let _ = writeln!(io::stderr(), "gamekeeper: {text}");
             ExitCode::from(2)
