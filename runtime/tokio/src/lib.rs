@@ -22,6 +22,7 @@ pub use listening_socket::ListeningSocket;
 
 use crate::backoff::BackoffCap;
 use crate::disk::TokioDisk;
+use crate::listening_socket::BACKLOG;
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
 use gamekeeper_io::time::NS_PER_MS;
@@ -87,6 +88,8 @@ pub struct TokioRuntime {
     encrypted: Arc<Encrypted>,
     accepts_lost_log: bool,
     prefers_ipv4: bool,
+    /// The listen addresses whose backlog differs from the default.
+    backlogs: BTreeMap<SocketAddr, u32>,
     link_silence_max: Duration,
 }
 
@@ -101,6 +104,7 @@ impl TokioRuntime {
             encrypted: Arc::default(),
             accepts_lost_log: false,
             prefers_ipv4: false,
+            backlogs: BTreeMap::new(),
             link_silence_max: Duration::ZERO,
         }
     }
@@ -120,6 +124,11 @@ impl TokioRuntime {
     /// Makes listeners on a wildcard address accept only IPv4.
     pub fn prefer_ipv4(&mut self) {
         self.prefers_ipv4 = true;
+    }
+
+    /// Sets how many connections may wait to be accepted, on each socket of the listener for `addr`.
+    pub fn set_backlog(&mut self, addr: SocketAddr, backlog: u32) {
+        self.backlogs.insert(addr, backlog);
     }
 
     /// Sets for how long the server waits for an unresponsive peer, so that TCP does not time out first.
@@ -220,22 +229,25 @@ impl Runtime for TokioRuntime {
     async fn listen(&self, addr: SocketAddr) -> io::Result<TokioListener> {
         let plain = [(addr, Encryption::Plain)];
         let listed = self.encrypted.listen.get(&addr);
+        let backlog = self.backlogs.get(&addr).copied().unwrap_or(BACKLOG);
         let mut sockets = Vec::new();
         for (addr, encryption) in listed.map_or(&plain[..], |sockets| &sockets[..]) {
-            let socket = ListeningSocket::bind(*addr, self.prefers_ipv4).await?;
+            let socket = ListeningSocket::with_backlog(*addr, self.prefers_ipv4, backlog)?;
             sockets.push((socket, encryption.clone()));
         }
         Ok(TokioListener {
             sockets,
+            backlog,
             first: 0,
             accepts_links: false,
             runtime: self.clone(),
         })
     }
 
-    /// Moves only the listener's first socket, which keeps its encryption setting.
+    /// Moves only the listener's first socket, which keeps its encryption setting and its backlog.
     async fn rebind(&self, listener: &mut TokioListener, addr: SocketAddr) -> io::Result<()> {
-        listener.sockets[0].0 = ListeningSocket::bind(addr, self.prefers_ipv4).await?;
+        listener.sockets[0].0 =
+            ListeningSocket::with_backlog(addr, self.prefers_ipv4, listener.backlog)?;
         Ok(())
     }
 
@@ -392,6 +404,7 @@ impl AsyncWrite for TokioWrite {
 #[derive(Debug)]
 pub struct TokioListener {
     sockets: Vec<(ListeningSocket, Encryption)>,
+    backlog: u32,
     /// The index of the socket to poll first.
     first: usize,
     /// Whether other servers connect, rather than clients.

@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// Maximum number of connections that wait to be accepted, as for [`TcpListener::bind`].
-const BACKLOG: u32 = 128;
+/// The default for the maximum number of connections that wait to be accepted.
+pub(crate) const BACKLOG: u32 = 128;
 
 /// A listening socket. On `0.0.0.0` and on `::` it accepts both IPv4 and IPv6, or only IPv4 if the
 /// host has no IPv6.
@@ -20,16 +20,25 @@ impl ListeningSocket {
     /// # Errors
     /// If the port is in use, or the address does not belong to this host.
     pub async fn bind(addr: SocketAddr, prefers_ipv4: bool) -> io::Result<ListeningSocket> {
-        if !addr.ip().to_canonical().is_unspecified() {
-            return TcpListener::bind(addr).await.map(ListeningSocket);
-        }
-        let ipv4 = (Ipv4Addr::UNSPECIFIED, addr.port());
-        if prefers_ipv4 {
-            return TcpListener::bind(ipv4).await.map(ListeningSocket);
-        }
-        let listener = match bind_dual_stack(addr.port()) {
-            Err(error) if error.kind() != io::ErrorKind::AddrInUse => TcpListener::bind(ipv4).await,
-            bound => bound,
+        ListeningSocket::with_backlog(addr, prefers_ipv4, BACKLOG)
+    }
+
+    /// Like [`ListeningSocket::bind`], with the number of connections that may wait to be accepted.
+    pub(crate) fn with_backlog(
+        addr: SocketAddr,
+        prefers_ipv4: bool,
+        backlog: u32,
+    ) -> io::Result<ListeningSocket> {
+        let ipv4 = (Ipv4Addr::UNSPECIFIED, addr.port()).into();
+        let listener = if !addr.ip().to_canonical().is_unspecified() {
+            listen(addr, backlog)
+        } else if prefers_ipv4 {
+            listen(ipv4, backlog)
+        } else {
+            match listen((Ipv6Addr::UNSPECIFIED, addr.port()).into(), backlog) {
+                Err(error) if error.kind() != io::ErrorKind::AddrInUse => listen(ipv4, backlog),
+                bound => bound,
+            }
         };
         listener.map(ListeningSocket)
     }
@@ -52,13 +61,18 @@ impl ListeningSocket {
     }
 }
 
-fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
-    // The default depends on the host (`net.ipv6.bindv6only`).
-    SockRef::from(&socket).set_only_v6(false)?;
+fn listen(addr: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
+    let socket = match addr {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    if addr.ip() == Ipv6Addr::UNSPECIFIED {
+        // The default depends on the host (`net.ipv6.bindv6only`).
+        SockRef::from(&socket).set_only_v6(false)?;
+    }
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
-    socket.listen(BACKLOG)
+    socket.bind(addr)?;
+    socket.listen(backlog)
 }
 
 #[cfg(test)]

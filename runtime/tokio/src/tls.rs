@@ -69,11 +69,15 @@ pub struct TlsFiles {
     pub keys: Option<Store>,
     /// Trusted peer certificates or CA certificates.
     pub trust: Option<Store>,
+    /// Replaces `keys` for outgoing connections.
+    pub client_keys: Option<Store>,
+    /// Replaces `trust` for accepted connections.
+    pub server_trust: Option<Store>,
     pub suites: Suites,
     /// Whether the peer must present a certificate. Applies only to accepted connections.
     pub peer: PeerCertificate,
-    /// The peer is a member of the same ensemble, so its certificate must allow both server and
-    /// client authentication.
+    /// The peer is a member of an ensemble whose servers have one certificate each, so its
+    /// certificate must allow both server and client authentication.
     pub members: bool,
     /// Hostname verification for outgoing connections: the certificate must name the dialled host.
     pub names: bool,
@@ -85,16 +89,49 @@ pub struct TlsFiles {
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,
-    stores: Mutex<Stores>,
+    stores: Mutex<(Stores, Loaded)>,
 }
 
-/// The trust store and the key store. They are reloaded independently, so that an error in one does
-/// not block the other's reload.
+/// The trust stores and the key stores. They are reloaded independently, so that an error in one does
+/// not block the reload of another.
 #[derive(Debug)]
 struct Stores {
     trust: Option<Watched<Trust>>,
+    server_trust: Option<Watched<Trust>>,
     key: Option<Watched<CertifiedKey>>,
-    loaded: Loaded,
+    client_key: Option<Watched<CertifiedKey>>,
+}
+
+impl Stores {
+    fn load(files: &TlsFiles) -> Result<Stores, String> {
+        let trust = |store: &Store, source: &Source| parse_trust(files, store, source, false);
+        Ok(Stores {
+            trust: Watched::new(files.trust.as_ref(), trust)?,
+            server_trust: Watched::new(files.server_trust.as_ref(), trust)?,
+            key: Watched::new(files.keys.as_ref(), |store, source| {
+                parse_key(files, store, source)
+            })?,
+            client_key: Watched::new(files.client_keys.as_ref(), Store::key_in)?,
+        })
+    }
+
+    /// Reads every store again. Returns whether one has changed.
+    fn reload(&mut self, files: &TlsFiles) -> bool {
+        let mut has_changed = false;
+        // A reload accepts an empty trust store, so that the operator can revoke the last
+        // certificate.
+        for trust in self.trust.iter_mut().chain(&mut self.server_trust) {
+            has_changed |= trust.reload(|store, source| parse_trust(files, store, source, true));
+        }
+        if let Some(key) = &mut self.key {
+            has_changed |= key.reload(|store, source| parse_key(files, store, source));
+        }
+        // The cipher suites restrict only the key of the accepting side.
+        if let Some(key) = &mut self.client_key {
+            has_changed |= key.reload(Store::key_in);
+        }
+        has_changed
+    }
 }
 
 /// The last usable content of a store.
@@ -108,16 +145,20 @@ struct Watched<T> {
 }
 
 impl<T> Watched<T> {
+    /// Loads the store, if one is configured.
     fn new(
-        store: &Store,
+        store: Option<&Store>,
         parse: impl FnOnce(&Store, &Source) -> Result<T, String>,
-    ) -> Result<Watched<T>, String> {
+    ) -> Result<Option<Watched<T>>, String> {
+        let Some(store) = store else {
+            return Ok(None);
+        };
         let source = store.read()?;
-        Ok(Watched {
+        Ok(Some(Watched {
             value: Arc::new(parse(store, &source)?),
             store: store.clone(),
             seen: Ok(source),
-        })
+        }))
     }
 
     /// Reads the store again. Returns whether the value was replaced.
@@ -144,7 +185,8 @@ impl<T> Watched<T> {
 
 #[derive(Clone, Debug)]
 struct Loaded {
-    trust: Arc<Trust>,
+    accept_trust: Arc<Trust>,
+    connect_trust: Arc<Trust>,
     /// The configuration for accepted connections, or `None` if there is no private key.
     accept: Option<Arc<ServerConfig>>,
     connect: Arc<ClientConfig>,
@@ -164,19 +206,9 @@ impl Tls {
     /// # Errors
     /// A one-line message that names the file.
     pub fn load(files: TlsFiles) -> Result<Tls, String> {
-        let trust = files.trust.as_ref().map(|store| {
-            Watched::new(store, |store, source| {
-                parse_trust(&files, store, source, false)
-            })
-        });
-        let key = files
-            .keys
-            .as_ref()
-            .map(|store| Watched::new(store, |store, source| parse_key(&files, store, source)));
-        let trust = trust.transpose()?;
-        let key = key.transpose()?;
-        let loaded = configure(&files, trust.as_ref(), key.as_ref())?;
-        let stores = Mutex::new(Stores { trust, key, loaded });
+        let stores = Stores::load(&files)?;
+        let loaded = configure(&files, &stores)?;
+        let stores = Mutex::new((stores, loaded));
         Ok(Tls { files, stores })
     }
 
@@ -220,7 +252,7 @@ impl Tls {
             ))
         };
         let tls = Tls::load(TlsFiles {
-            keys: store("keyStore"),
+            keys: store("client.keyStore").or_else(|| store("keyStore")),
             trust: store("trustStore"),
             names: flag("zookeeper.ssl.hostnameVerification", true)?,
             ..TlsFiles::default()
@@ -231,37 +263,35 @@ impl Tls {
     /// Reloads the stores, and returns the expiry of those that the next connection would use.
     pub fn expiries(&self) -> Vec<Expiry> {
         self.current();
-        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        let (stores, _) = &*self.stores.lock().unwrap_or_else(PoisonError::into_inner);
         let expiry = |der: &CertificateDer<'_>| Some(Certificate::parse(der).ok()?.expiry());
-        let key = stores.key.as_ref().and_then(|key| {
-            Some(Expiry {
-                store: key.store.path.clone(),
-                unix_seconds: key.value.cert.iter().filter_map(expiry).min()?,
-            })
-        });
-        let trust = stores.trust.as_ref().and_then(|trust| {
-            Some(Expiry {
-                store: trust.store.path.clone(),
-                unix_seconds: trust.value.listed.iter().filter_map(expiry).max()?,
-            })
-        });
-        key.into_iter().chain(trust).collect()
+        let keys = stores
+            .key
+            .iter()
+            .chain(&stores.client_key)
+            .filter_map(|key| {
+                Some(Expiry {
+                    store: key.store.path.clone(),
+                    unix_seconds: key.value.cert.iter().filter_map(expiry).min()?,
+                })
+            });
+        let trusts = stores
+            .trust
+            .iter()
+            .chain(&stores.server_trust)
+            .filter_map(|trust| {
+                Some(Expiry {
+                    store: trust.store.path.clone(),
+                    unix_seconds: trust.value.listed.iter().filter_map(expiry).max()?,
+                })
+            });
+        keys.chain(trusts).collect()
     }
 
     fn current(&self) -> Loaded {
-        let mut stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
-        let Stores { trust, key, loaded } = &mut *stores;
-        let files = &self.files;
-        // A reload accepts an empty trust store, so that the operator can revoke the last
-        // certificate.
-        let has_new_trust = trust.as_mut().is_some_and(|trust| {
-            trust.reload(|store, source| parse_trust(files, store, source, true))
-        });
-        let has_new_key = key
-            .as_mut()
-            .is_some_and(|key| key.reload(|store, source| parse_key(files, store, source)));
-        if has_new_trust || has_new_key {
-            match configure(files, trust.as_ref(), key.as_ref()) {
+        let (stores, loaded) = &mut *self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        if stores.reload(&self.files) {
+            match configure(&self.files, stores) {
                 Ok(new) => *loaded = new,
                 Err(error) => warn!(%error, "cannot use the reloaded certificates"),
             }
@@ -272,22 +302,28 @@ impl Tls {
     async fn connect(&self, stream: TcpStream) -> io::Result<Secured> {
         let addr: SocketAddr = stream.peer_addr()?;
         let name = ServerName::IpAddress(addr.ip().into());
-        let Loaded { connect, trust, .. } = self.current();
+        let loaded = self.current();
         let stream = TimeSliced::new(stream);
-        let stream = TlsConnector::from(connect).connect(name, stream).await;
+        let stream = TlsConnector::from(loaded.connect)
+            .connect(name, stream)
+            .await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
-        let identity = identify(&stream, &trust, !self.files.names);
+        let identity = identify(&stream, &loaded.connect_trust, !self.files.names);
         Ok((stream, identity))
     }
 
     async fn accept(&self, stream: TcpStream) -> io::Result<Secured> {
         let ip = stream.peer_addr()?.ip().to_canonical();
-        let Loaded { accept, trust, .. } = self.current();
-        let acceptor = TlsAcceptor::from(accept.expect("an accepting side has a key"));
+        let loaded = self.current();
+        let acceptor = TlsAcceptor::from(loaded.accept.expect("an accepting side has a key"));
         let stream = acceptor.accept(TimeSliced::new(stream)).await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
         let names = self.files.client_names;
-        let identity = identify(&stream, &trust, names == ClientNames::Unchecked);
+        let identity = identify(
+            &stream,
+            &loaded.accept_trust,
+            names == ClientNames::Unchecked,
+        );
         if let (ClientNames::Address | ClientNames::Resolved, Some(identity)) = (names, &identity) {
             check_address(identity, ip, names == ClientNames::Resolved).await?;
         }
@@ -376,38 +412,44 @@ fn usable_suites(suites: &Suites, key: &CertifiedKey) -> Suites {
     usable
 }
 
-fn configure(
-    files: &TlsFiles,
-    trust: Option<&Watched<Trust>>,
-    key: Option<&Watched<CertifiedKey>>,
-) -> Result<Loaded, String> {
-    let trust = match trust {
+fn configure(files: &TlsFiles, stores: &Stores) -> Result<Loaded, String> {
+    let trust = |store: Option<&Watched<Trust>>| match store {
         None => Arc::new(Trust::new(Vec::new(), files).expect("an empty store is valid")),
         Some(trust) => Arc::clone(&trust.value),
     };
-    let (provider, versions) = negotiable(&files.suites);
+    let accept_trust = trust(stores.server_trust.as_ref().or(stores.trust.as_ref()));
+    let connect_trust = trust(stores.trust.as_ref());
+    let accept = stores.key.as_ref().map(|key| {
+        let accept = server_config(&files.suites, &key.value, &accept_trust);
+        accept.map_err(|error| key.store.describe(&error))
+    });
+    let client_key = stores.client_key.as_ref().or(stores.key.as_ref());
+    let client_key = client_key.map(|key| &key.value);
+    Ok(Loaded {
+        accept: accept.transpose()?.map(Arc::new),
+        connect: Arc::new(client_config(&files.suites, client_key, &connect_trust)?),
+        accept_trust,
+        connect_trust,
+    })
+}
+
+fn client_config(
+    suites: &Suites,
+    key: Option<&Arc<CertifiedKey>>,
+    trust: &Arc<Trust>,
+) -> Result<ClientConfig, String> {
+    let (provider, versions) = negotiable(suites);
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
     let builder = builder.map_err(|error| error.to_string())?.dangerous();
     let builder = builder.with_custom_certificate_verifier(trust.clone());
-    let (accept, mut connect) = match key {
-        None => (None, builder.with_no_client_auth()),
-        Some(Watched { store, value, .. }) => {
-            let key = Arc::clone(value);
-            let accept = server_config(&files.suites, &key, &trust);
-            let accept = accept.map_err(|error| store.describe(&error))?;
-            let key = Arc::new(SingleCertAndKey::from(key));
-            (
-                Some(Arc::new(accept)),
-                builder.with_client_cert_resolver(key),
-            )
+    let mut config = match key {
+        None => builder.with_no_client_auth(),
+        Some(key) => {
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(key))))
         }
     };
-    connect.resumption = Resumption::disabled();
-    Ok(Loaded {
-        trust,
-        accept,
-        connect: Arc::new(connect),
-    })
+    config.resumption = Resumption::disabled();
+    Ok(config)
 }
 
 fn server_config(

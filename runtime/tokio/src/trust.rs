@@ -321,8 +321,9 @@ pub(crate) fn explained(error: io::Error) -> io::Error {
         }
         Some(Error::InvalidCertificate(CertificateError::InvalidPurpose)) => {
             "the extendedKeyUsage of the peer's certificate does not allow this use: clients need \
-             clientAuth, servers need serverAuth, and ensemble members need both; likewise for \
-             nsCertType, and a keyUsage must include digitalSignature"
+             clientAuth, servers need serverAuth, and ensemble members need both unless this \
+             server has ssl.quorum.client.keyStore.location; likewise for nsCertType, \
+             and a keyUsage must include digitalSignature"
         }
         Some(Error::InvalidCertificate(CertificateError::BadSignature)) => &format!(
             "the peer's signature does not match its certificate, or its key is not supported: \
