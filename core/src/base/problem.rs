@@ -127,6 +127,12 @@ pub enum Problem {
     )]
     BootstrapForbidden,
     #[error(
+        "this server is empty and db.autocreate=false: it waits for a server with data. Check that the disks are \
+         mounted. To create an ensemble with an empty tree, create the file `initialize` in the dataDir of every \
+         voter, and restart them"
+    )]
+    BootstrapNeedsData,
+    #[error(
         "the takeover waits, because servers {} have taken over no files of Apache ZooKeeper. Correct their dataDir \
          and mounts, and restart them. If one has lost its disk, first copy snapshot.* from another server's \
          version-2 into its own. If the takeover had finished, their directory `gamekeeper` is missing \

@@ -56,7 +56,8 @@ impl Election {
     }
 
     pub(super) fn state(&self, local: &LocalState) -> PeerState {
-        if !local.is_available() {
+        // Only one voter writes the first configuration, and that voter may accept an empty tree.
+        if !local.is_available() || bootstrap::waits_for_data(local) {
             return PeerState::Unavailable;
         }
         PeerState::Looking {

@@ -21,6 +21,9 @@ pub struct ServerFile {
     pub reconfig_enabled: bool,
     /// `gamekeeper.bootstrap`: empty servers may create an ensemble.
     pub may_bootstrap: bool,
+    /// `db.autocreate=false` without the file `initialize`: this server takes no part in creating an
+    /// ensemble with an empty tree.
+    pub needs_data: bool,
     /// `gamekeeper.takeover`: an ensemble is created only from the data of the ZooKeeper ensemble
     /// that it replaces.
     pub needs_imports: bool,
@@ -39,6 +42,7 @@ impl ServerFile {
             members,
             reconfig_enabled: false,
             may_bootstrap: true,
+            needs_data: false,
             needs_imports: false,
             identifies_peers: false,
         }

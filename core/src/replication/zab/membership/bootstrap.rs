@@ -115,6 +115,21 @@ pub fn remember_members(local: &mut LocalState) {
     local.membership.update_known_members(members, &local.links);
 }
 
+/// True if this empty server must not accept an empty tree, and has found neither an ensemble nor a
+/// voter with imported data.
+pub fn waits_for_data(local: &LocalState) -> bool {
+    let file = &local.config.file;
+    if !file.needs_data || local.ensemble().is_some() || peers_with_data(local).next().is_some() {
+        return false;
+    }
+    let has_import = |voter: &ServerId| match local.links.peer(*voter).map(|peer| peer.state) {
+        _ if *voter == local.me() => local.position().last > Zxid::ZERO,
+        Some(PeerState::Looking { position, .. }) => position.last > Zxid::ZERO,
+        Some(_) | None => false,
+    };
+    !file.roles().voters.iter().any(has_import)
+}
+
 /// The listed voters, if this empty server and its peers may bootstrap.
 ///
 /// # Errors
@@ -144,6 +159,9 @@ pub fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>
     }
     if !local.config.file.may_bootstrap {
         return Err(Problem::BootstrapForbidden);
+    }
+    if waits_for_data(local) {
+        return Err(Problem::BootstrapNeedsData);
     }
     if listens_until(local, now).is_some() {
         return Err(Problem::BootstrapListens);

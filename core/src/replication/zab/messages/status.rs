@@ -35,7 +35,8 @@ pub struct Origin {
 /// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerState {
-    /// The server is waiting for its disk, is backing off, or is retired or claimed.
+    /// The server is waiting for its disk or for a peer with data, is backing off, or is retired or
+    /// claimed.
     Unavailable,
     /// The server has not received a leader's epoch yet. A server that votes for itself is a
     /// candidate.
