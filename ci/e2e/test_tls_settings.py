@@ -209,12 +209,12 @@ def test_secure_port_of_a_server_line_survives_a_reconfiguration(site):
     assert site.accepts()
 
 
-def http_clients(site, port):
+def http_clients(site, port, keys="server"):
     """Whether the port serves plain HTTP, TLS without a certificate, and TLS with a certificate."""
     connects = [
         lambda: socket.create_connection(("127.0.0.1", port), 30),
         lambda: site.connect(None, port),
-        lambda: site.connect("server", port),
+        lambda: site.connect(keys, port),
     ]
     request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n"
     return [exchange(connect, request) == b"HTTP/1.1 200" for connect in connects]
@@ -232,6 +232,22 @@ def test_admin_server(site, settings, served):
     stores = ["ssl.quorum.keyStore.location=server.pem", "ssl.quorum.trustStore.location=trust.pem"]
     site.start(f"admin.serverPort={ADMIN_PORT}", *stores, *settings)
     assert http_clients(site, ADMIN_PORT) == served
+
+
+def test_server_trust_store_replaces_the_shared_one_for_clients_and_the_admin_server(site):
+    client = site.issue("client", site.ca("clients"))
+    site.openssl("pkcs12 -export -nokeys -in clients.pem -passout pass:secret -out clients.p12")
+    (site.path / "password").write_text("secret\n")
+    separate = ["location=clients.p12", "type=PKCS12", "passwordPath=password"]
+    site.start(
+        *(f"{prefix}.server.trustStore.{setting}" for prefix in ("ssl", "ssl.quorum") for setting in separate),
+        *("ssl.quorum.keyStore.location=server.pem", "ssl.quorum.trustStore.location=trust.pem"),
+        *(f"admin.serverPort={ADMIN_PORT}", "admin.forceHttps=true", "admin.needClientAuth=true"),
+    )
+    assert site.accepts(client) and not site.accepts("server")
+    assert http_clients(site, ADMIN_PORT, client) == [False, False, True]
+    assert http_clients(site, ADMIN_PORT) == [False, False, False]
+    assert "configuration warning" not in site.server.log()
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ impl File<'_> {
         for (key, (line, value)) in &self.lines {
             match effect(key, value) {
                 _ if no_admin && key.starts_with("admin.") => {}
-                Effect::Supported => {}
+                Effect::Supported | Effect::Redundant => {}
                 Effect::Irrelevant => self.diagnostics.irrelevant.push(key.clone()),
                 Effect::Warning(why) => self
                     .diagnostics
@@ -182,6 +182,36 @@ impl File<'_> {
             ));
         }
         wanted.clamp(1024, FRAME_BYTES_CEILING)
+    }
+
+    /// `clientPortListenBacklog`. As in ZooKeeper, zero or less selects the default.
+    pub(crate) fn client_backlog(&mut self) -> Option<u32> {
+        let key = "clientPortListenBacklog";
+        let wanted = self.property(key, -1, i32::MIN..=i32::MAX);
+        let wanted = u32::try_from(wanted).ok().filter(|wanted| *wanted > 0)?;
+        let limit = fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap_or_default();
+        if let Ok(limit) = limit.trim().parse::<u32>()
+            && limit < wanted
+        {
+            self.warn(format!(
+                "{key}={wanted}: the kernel limits the backlog to {limit}: raise net.core.somaxconn"
+            ));
+        }
+        Some(wanted)
+    }
+
+    /// Warns if `peerType` contradicts this server's line, which takes precedence, as in ZooKeeper.
+    pub(crate) fn check_peer_type(&mut self, this_server: Option<&Member>) {
+        let observes = this_server.is_some_and(|line| line.observes);
+        let role = if observes { "observer" } else { "participant" };
+        if let Some((line, value)) = self.take("peerType")
+            && !value.eq_ignore_ascii_case(role)
+        {
+            self.warn(format!(
+                "line {line}: peerType={value} has no effect: this server's role is {role}, and \
+                 only its server.N line changes that"
+            ));
+        }
     }
 
     pub(crate) fn four_letter_commands(&mut self, read_only_mode: bool) -> BTreeSet<String> {

@@ -67,7 +67,8 @@ fn check(cfg: &ZooCfg, mut theirs: Flags, source: &str) -> Result<()> {
     }
     let keys = Vec::from_iter(theirs.into_keys()).join(", ");
     invalid(format!(
-        "the takeover would drop settings that Apache ZooKeeper gets from {source}: set {keys} in {shown}"
+        "the takeover would drop settings that Apache ZooKeeper gets from {source}: set {keys} in {shown}. \
+         If Gamekeeper rejects one of them as unknown, correct or remove it in ZooKeeper's settings"
     ))
 }
 

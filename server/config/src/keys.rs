@@ -19,10 +19,12 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "client.portUnification",
     "clientPort",
     "clientPortAddress",
+    "clientPortListenBacklog",
     "cnxTimeout",
     "dataDir",
     "dataLogDir",
     "datadir.autocreate",
+    "db.autocreate",
     "dynamicConfigFile",
     "enforce.auth.enabled",
     "enforce.auth.schemes",
@@ -62,6 +64,7 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "metricsProvider.ssl.trustStore.passwordPath",
     "metricsProvider.ssl.want.client.auth",
     "minSessionTimeout",
+    "peerType",
     "portUnification",
     "quorum.auth.enableSasl",
     "quorum.auth.learner.loginContext",
@@ -83,6 +86,9 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "snapSizeLimitInKb",
     "ssl.allowReverseDnsLookup",
     "ssl.ciphersuites",
+    "ssl.client.keyStore.location",
+    "ssl.client.keyStore.password",
+    "ssl.client.keyStore.passwordPath",
     "ssl.clientAuth",
     "ssl.clientHostnameVerification",
     "ssl.enabledProtocols",
@@ -92,6 +98,9 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "ssl.keyStore.passwordPath",
     "ssl.protocol",
     "ssl.quorum.ciphersuites",
+    "ssl.quorum.client.keyStore.location",
+    "ssl.quorum.client.keyStore.password",
+    "ssl.quorum.client.keyStore.passwordPath",
     "ssl.quorum.clientAuth",
     "ssl.quorum.clientHostnameVerification",
     "ssl.quorum.enabledProtocols",
@@ -100,9 +109,15 @@ pub(crate) const SUPPORTED: &[&str] = &[
     "ssl.quorum.keyStore.password",
     "ssl.quorum.keyStore.passwordPath",
     "ssl.quorum.protocol",
+    "ssl.quorum.server.trustStore.location",
+    "ssl.quorum.server.trustStore.password",
+    "ssl.quorum.server.trustStore.passwordPath",
     "ssl.quorum.trustStore.location",
     "ssl.quorum.trustStore.password",
     "ssl.quorum.trustStore.passwordPath",
+    "ssl.server.trustStore.location",
+    "ssl.server.trustStore.password",
+    "ssl.server.trustStore.passwordPath",
     "ssl.trustStore.location",
     "ssl.trustStore.password",
     "ssl.trustStore.passwordPath",
@@ -173,27 +188,94 @@ const UNSUPPORTED_SECURITY: &[SecuritySetting] = &[
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("IPAuthenticationProvider.usexforwardedfor", "false"),
     ("admin.commandURL", "/commands"),
+    ("admin.rateLimiterIntervalInMS", "0"),
+    ("admin.restore.enabled", "false"),
     ("allowSaslFailedClients", "false"),
+    (
+        "audit.impl.class",
+        "org.apache.zookeeper.audit.Slf4jAuditLogger",
+    ),
+    ("client.certReload", "true"),
+    ("client.secure", "false"),
+    ("clientTcpKeepAlive", "false"),
+    ("closeSessionTxn.enabled", "true"),
+    ("connectionFreezeTime", "-1"),
+    ("connectionMaxTokens", "0"),
+    ("connection_throttle_freeze_time", "-1"),
+    ("connection_throttle_tokens", "0"),
+    ("connection_throttle_weight_enabled", "false"),
     ("digest.enabled", "true"),
+    ("electionAlg", "3"),
+    ("emulate353TTLNodes", "false"),
+    ("enableEagerACLCheck", "false"),
     ("ensembleAuthName", ""),
+    ("extendedTypesEnabled", "true"),
+    ("fips-mode", "false"),
+    ("flushDelay", "0"),
     ("forceSync", "yes"),
+    ("fsync.warningthresholdms", "1000"),
+    ("kerberos.canonicalizeHostNames", "false"),
+    ("largeRequestThreshold", "-1"),
+    ("localSessionsEnabled", "false"),
+    ("localSessionsUpgradingEnabled", "false"),
+    ("maxWriteQueuePollTime", "0"),
+    ("messageTracker.Enabled", "false"),
     ("multiAddress.enabled", "false"),
+    ("multiAddress.reachabilityCheckEnabled", "false"),
+    ("netty.server.earlyDropSecureConnectionHandshakes", "false"),
+    ("observer.reconnectDelayMs", "0"),
+    ("observer.syncEnabled", "true"),
     ("observerMasterPort", "0"),
     ("oraclePath", ""),
+    ("quorumCnxnTimeoutMs", "-1"),
+    ("requestStaleLatencyCheck", "false"),
+    ("requestThrottleLimit", "0"),
+    ("request_stale_latency_check", "false"),
+    ("request_throttle_max_requests", "0"),
+    ("snapshot.compression.method", ""),
+    ("snapshot.trust.empty", "false"),
     ("ssl.quorum.allowReverseDnsLookup", "false"),
+    ("ssl.quorum.reloadCertFiles", "true"),
+    ("sslQuorumReloadCertFiles", "true"),
+    ("syncEnabled", "true"),
+    ("tcpKeepAlive", "false"),
+    ("throttledOpWaitTime", "0"),
+    ("throttled_op_wait_time", "0"),
     ("znode.container.maxNeverUsedIntervalMs", "0"),
 ];
 
-/// Prefixes of unsupported keys.
+/// Unsupported keys that produce a warning with every value.
+const WITHOUT_EQUIVALENT: &str = "
+    admin.httpVersion admin.idleTimeout connectToLearnerMasterLimit connectionDecreaseRatio
+    connectionDropDecrease connectionDropIncrease connectionTokenFillCount connectionTokenFillTime
+    electionPortBindRetry globalOutstandingLimit jute.maxbuffer.extrasize largeRequestMaxBytes
+    maxBatchSize maxConcurrentDiffSyncs maxConcurrentSnapSyncs maxTimeToWaitForEpoch
+    multiAddress.reachabilityCheckTimeoutMs nio.sessionlessCnxnTimeout outstandingHandshake.limit
+    preAllocSize requestStaleConnectionCheck requestThrottleDropStale requestThrottleStallTime
+    serializeLastProcessedZxid.enabled snapshotSizeFactor ssl.handshakeDetectionTimeoutMillis
+    ssl.quorum.handshakeDetectionTimeoutMillis txnLogSizeLimitInKb znode.container.maxPerMinute
+";
+
+/// Prefixes of further such keys.
 const UNSUPPORTED_PREFIXES: &[&str] = &[
     "authProvider.",
+    "connection_throttle_",
+    "fastleader.",
     "group.",
     "java.security.properties",
     "javax.net.ssl.",
     "jdk.tls.",
-    "ssl.",
+    "leader.",
+    "netty.",
+    "observer.",
+    "quorum.auth.kerberos.",
+    "request_",
+    "sasl.client",
     "weight.",
 ];
+
+/// The values of a store's `type` that Gamekeeper recognises by the content of the file.
+const STORE_TYPES: [&str; 4] = ["", "JKS", "PEM", "PKCS12"];
 
 /// The `authProvider.` classes whose schemes are built in.
 const PROVIDERS: [&str; 4] = [
@@ -203,56 +285,22 @@ const PROVIDERS: [&str; 4] = [
     ".X509AuthenticationProvider",
 ];
 
-/// Irrelevant keys: they concern the JVM, threads or caches, have no equivalent, or are for
-/// clients.
+/// Irrelevant keys: they tune the JVM, a thread or a cache.
 const IRRELEVANT: &str = "
-    advancedFlowControlEnabled authProvider.sasl bitHashCacheSize client.certReload client.secure
-    clientCnxnSocket clientPortListenBacklog clientTcpKeepAlive closeSessionTxn.enabled commitLogCount
-    connectToLearnerMasterLimit connectionDecreaseRatio connectionDropDecrease connectionDropIncrease
-    connectionFreezeTime connectionMaxTokens connectionTokenFillCount connectionTokenFillTime
-    db.autocreate electionAlg electionPortBindRetry emulate353TTLNodes
-    enableEagerACLCheck extendedTypesEnabled fips-mode flushDelay
-    forward_learner_requests_to_commit_processor_disabled fsync.warningthresholdms
-    globalOutstandingLimit jaasLoginRenew jute.maxbuffer.extrasize largeRequestMaxBytes
-    largeRequestThreshold localSessionsEnabled localSessionsUpgradingEnabled maxBatchSize
-    maxConcurrentDiffSyncs maxConcurrentSnapSyncs maxGetChildrenResponseCacheSize
-    maxInProcessingDeadWatchers maxResponseCacheSize maxTimeToWaitForEpoch maxWriteQueuePollTime
-    multiAddress.reachabilityCheckEnabled multiAddress.reachabilityCheckTimeoutMs
-    outstandingHandshake.limit peerType preAllocSize quorumCnxnTimeoutMs requestStaleConnectionCheck
-    requestStaleLatencyCheck requestThrottleDropStale requestThrottleLimit requestThrottleStallTime
-    serializeLastProcessedZxid.enabled serverCnxnFactory snapshot.compression.method
-    snapshot.trust.empty snapshotSizeFactor ssl.handshakeDetectionTimeoutMillis
-    ssl.keyStore.type ssl.quorum.handshakeDetectionTimeoutMillis ssl.quorum.keyStore.type
-    ssl.quorum.reloadCertFiles ssl.quorum.sslProvider ssl.quorum.trustStore.type ssl.sslProvider
-    ssl.trustStore.type sslQuorumReloadCertFiles
-    syncEnabled tcpKeepAlive throttledOpWaitTime throttled_op_wait_time txnLogSizeLimitInKb version
+    advancedFlowControlEnabled bitHashCacheSize clientCnxnSocket commitLogCount
+    follower.skipLearnerRequestToNextProcessor forward_learner_requests_to_commit_processor_disabled
+    intBufferStartingSizeBytes jaasLoginRenew leader.closeSocketAsync learner.asyncSending
+    learner.closeSocketAsync maxGetChildrenResponseCacheSize maxInProcessingDeadWatchers
+    maxResponseCacheSize messageTracker.BufferSize metricsProvider.exportJvmInfo
+    metricsProvider.maxQueueSize metricsProvider.numWorkerThreads
+    metricsProvider.workerShutdownTimeoutMs netty.advancedFlowControl.enabled nio.directBufferBytes
+    nio.numSelectorThreads nio.numWorkerThreads nio.shutdownTimeout quorum.cnxn.threads.size
+    request_throttler.shutdownTimeout serverCnxnFactory ssl.quorum.sslProvider ssl.sslProvider
     watchManagerName watcherCleanIntervalInSeconds watcherCleanThreadsNum watcherCleanThreshold
 ";
 
 /// Prefixes of irrelevant keys.
-const IRRELEVANT_PREFIXES: &[&str] = &[
-    "DigestAuthenticationProvider.",
-    "admin.",
-    "audit.",
-    "commitProcessor.",
-    "connection_throttle_",
-    "fastleader.",
-    "follower.",
-    "jvm.",
-    "kerberos.",
-    "leader.",
-    "learner.",
-    "messageTracker.",
-    "metricsProvider.",
-    "netty.",
-    "nio.",
-    "observer.",
-    "quorum.auth.kerberos.",
-    "quorum.cnxn.",
-    "request_",
-    "sasl.",
-    "znode.container.",
-];
+const IRRELEVANT_PREFIXES: &[&str] = &["commitProcessor.", "jvm."];
 
 /// Supported keys that affect security. A misspelling of one of them prevents the start.
 pub(crate) const SECURITY_KEYS: &[&str] = &[
@@ -261,6 +309,7 @@ pub(crate) const SECURITY_KEYS: &[&str] = &[
     "admin.serverAddress",
     "audit.enable",
     "clientPortAddress",
+    "db.autocreate",
     "enforce.auth.enabled",
     "enforce.auth.schemes",
     "metricsProvider.httpHost",
@@ -280,6 +329,8 @@ pub(crate) const SECURITY_KEYS: &[&str] = &[
     "ssl.quorum.ciphersuites",
     "ssl.quorum.enabledProtocols",
     "ssl.quorum.protocol",
+    "ssl.quorum.server.trustStore.location",
+    "ssl.server.trustStore.location",
     "sslQuorum",
 ];
 
@@ -288,6 +339,8 @@ pub(crate) const SECURITY_KEYS: &[&str] = &[
 pub(crate) enum Effect {
     /// The setting has its intended effect.
     Supported,
+    /// The setting is not read, but asks for what Gamekeeper does anyway.
+    Redundant,
     /// The setting has no effect, and needs none.
     Irrelevant,
     /// The setting has no effect. The text is the warning.
@@ -314,17 +367,48 @@ pub(crate) fn effect(key: &str, value: &str) -> Effect {
     if SUPPORTED.contains(&key) || key.starts_with("server.") || key.starts_with("superUser.") {
         return Effect::Supported;
     }
-    if let Some((_, off)) = UNSUPPORTED.iter().find(|(known, _)| *known == key) {
-        return if value.eq_ignore_ascii_case(off) {
-            Effect::Supported
+    if let Some((_, same)) = UNSUPPORTED.iter().find(|(known, _)| *known == key) {
+        return if value.eq_ignore_ascii_case(same) {
+            Effect::Redundant
         } else {
-            Effect::Warning(format!("{key} is not supported"))
+            Effect::Warning(format!(
+                "{key} is not supported: the server behaves as with {key}={same}"
+            ))
         };
     }
-    if IRRELEVANT.split_whitespace().any(|known| known == key) {
-        return Effect::Irrelevant;
+    if is_store_type(key) {
+        return if STORE_TYPES.contains(&value.to_uppercase().as_str()) {
+            Effect::Redundant
+        } else {
+            Effect::Warning(format!(
+                "{key}={value} is not supported: the store must be a PEM, JKS or PKCS12 file"
+            ))
+        };
     }
-    unlisted(key, value)
+    let is_in = |list: &str| list.split_whitespace().any(|known| known == key);
+    if is_in(WITHOUT_EQUIVALENT) {
+        Effect::Warning(format!("{key} is not supported"))
+    } else if is_in(IRRELEVANT) {
+        Effect::Irrelevant
+    } else if key == "version" {
+        // ZooKeeper writes this line into a dynamic configuration file. It is not a setting.
+        Effect::Redundant
+    } else {
+        unlisted(key, value)
+    }
+}
+
+/// True for the key `type` of a supported key store or trust store.
+fn is_store_type(key: &str) -> bool {
+    key.strip_suffix(".type")
+        .is_some_and(|store| SUPPORTED.contains(&format!("{store}.location").as_str()))
+}
+
+/// True for a key that begins with `ssl.`, in any case.
+fn is_tls_key(key: &str) -> bool {
+    key.to_lowercase()
+        .trim_start_matches("zookeeper.")
+        .starts_with("ssl.")
 }
 
 /// The effect of a key that is in no list.
@@ -333,26 +417,39 @@ fn unlisted(key: &str, value: &str) -> Effect {
     let intended = intended(key);
     let message = match &intended {
         Some(intended) => format!("unknown key {key}; did you mean {intended}?"),
+        None if is_tls_key(key) => format!(
+            "unknown key {key}: it may ask for a protection that Gamekeeper lacks; to start without \
+             it, remove the setting"
+        ),
         None => format!("unknown key {key}"),
     };
-    let affects_security = |intended: &String| {
-        let mut security_keys = UNSUPPORTED_SECURITY
-            .iter()
-            .map(|setting| setting.key)
-            .chain(SECURITY_KEYS.iter().copied());
-        intended.starts_with("server.") || security_keys.any(|key| key == intended)
-    };
-    if intended.as_ref().is_some_and(affects_security) && !value.eq_ignore_ascii_case("false") {
+    if is_tls_key(key) || intended.is_some_and(|intended| asks_for_protection(&intended, value)) {
         Effect::Error(message)
     } else if key.starts_with("authProvider.") && PROVIDERS.iter().any(|own| value.ends_with(own)) {
         Effect::Supported
     } else if begins(UNSUPPORTED_PREFIXES) {
         Effect::Warning(format!("{key} is not supported"))
-    } else if intended.is_none() && begins(IRRELEVANT_PREFIXES) {
+    } else if begins(IRRELEVANT_PREFIXES) {
         Effect::Irrelevant
     } else {
         Effect::Warning(message)
     }
+}
+
+/// True if it could be unsafe to ignore this setting of a known key.
+fn asks_for_protection(key: &str, value: &str) -> bool {
+    let off = if key == "db.autocreate" {
+        "true"
+    } else {
+        "false"
+    };
+    let affects_security = is_tls_key(key)
+        || key.starts_with("server.")
+        || SECURITY_KEYS.contains(&key)
+        || UNSUPPORTED_SECURITY
+            .iter()
+            .any(|setting| setting.key == key);
+    affects_security && !value.eq_ignore_ascii_case(off)
 }
 
 /// The intended key, if this one looks like a typo.
@@ -367,6 +464,7 @@ fn intended(key: &str) -> Option<String> {
         .iter()
         .copied()
         .chain(IRRELEVANT.split_whitespace())
+        .chain(WITHOUT_EQUIVALENT.split_whitespace())
         .chain(UNSUPPORTED_SECURITY.iter().map(|setting| setting.key));
     let known = known.chain(UNSUPPORTED.iter().map(|(known, _)| *known));
     let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &key);
@@ -388,12 +486,76 @@ mod tests {
             ("sslQuorom=true", Effect::Error, "sslQuorum"),
             ("audit.enabled=true", Effect::Error, "audit.enable"),
             ("ssl.clr=true", Effect::Error, "ssl.crl"),
+            ("db.autoCreate=true", warning, "db.autocreate"),
+            ("db.autoCreate=false", Effect::Error, "db.autocreate"),
+            (
+                "ssl.server.truststore.location=a",
+                Effect::Error,
+                "ssl.server.trustStore.location",
+            ),
+            (
+                "sl.server.trustStore.location=a",
+                Effect::Error,
+                "ssl.server.trustStore.location",
+            ),
+            ("ssl.clientauth=false", Effect::Error, "ssl.clientAuth"),
             ("sever.2=b:1:2", Effect::Error, "server.2"),
             ("server2=b:1:2", Effect::Error, "server.2"),
         ] {
             let (key, value) = line.split_once('=').expect("a pair");
             let message = format!("unknown key {key}; did you mean {intended}?");
             assert_eq!(effect(key, value), severity(message));
+        }
+    }
+
+    #[test]
+    fn unknown_tls_key_fails_the_start_with_any_value() {
+        for key in [
+            "ssl.x509.clientCertIdType",
+            "ssl.server.keyStore.location",
+            "ssl.client.trustStore.type",
+            "ssl.quorum.pinnedCertificates",
+            "SSL.pinnedCertificates",
+            "ZooKeeper.ssl.crl",
+        ] {
+            for value in ["a", "false", ""] {
+                let effect = effect(key, value);
+                assert!(
+                    matches!(&effect, Effect::Error(why) if why.contains(key)),
+                    "{effect:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn ignored_key_warns_unless_its_value_is_what_the_server_does() {
+        for (key, same, other) in [
+            ("admin.restore.enabled", Some("false"), "true"),
+            ("admin.idleTimeout", None, "1"),
+            ("audit.impl.class", None, "com.example.Own"),
+            ("client.certReload", Some("true"), "false"),
+            ("connection_throttle_tokens", Some("0"), "100"),
+            ("extendedTypesEnabled", Some("true"), "false"),
+            ("fips-mode", Some("false"), "true"),
+            ("globalOutstandingLimit", None, "1000"),
+            ("leader.maxConcurrentSnapSyncs", None, "1"),
+            ("localSessionsEnabled", Some("FALSE"), "true"),
+            ("metricsProvider.ssl.keyStore.type", Some("PKCS12"), "BCFKS"),
+            ("nio.sessionlessCnxnTimeout", None, "1"),
+            ("ssl.handshakeDetectionTimeoutMillis", None, "1"),
+            ("ssl.quorum.server.trustStore.type", Some("jks"), "BCFKS"),
+            ("tcpKeepAlive", Some("false"), "true"),
+            ("znode.container.maxPerMinute", None, "1"),
+        ] {
+            let other = effect(key, other);
+            assert!(
+                matches!(&other, Effect::Warning(why) if why.starts_with(key)),
+                "{key}: {other:?}"
+            );
+            if let Some(same) = same {
+                assert_eq!(effect(key, same), Effect::Redundant, "{key}");
+            }
         }
     }
 
@@ -406,10 +568,6 @@ mod tests {
                 "requireClientAuthScheme=sasl",
                 warning("unknown key requireClientAuthScheme"),
             ),
-            (
-                "ssl.x509.clientCertIdType=SAN",
-                warning("ssl.x509.clientCertIdType is not supported"),
-            ),
             ("skipACL=no", Effect::Supported),
             (
                 "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
@@ -420,7 +578,7 @@ mod tests {
                 warning("authProvider.own is not supported"),
             ),
             ("nio.numSelectorThreads=1", Effect::Irrelevant),
-            ("preAllocSize=1", Effect::Irrelevant),
+            ("commitLogCount=1", Effect::Irrelevant),
         ] {
             let (key, value) = line.split_once('=').expect("a pair");
             assert_eq!(effect(key, value), expected, "{line}");

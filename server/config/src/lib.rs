@@ -163,6 +163,8 @@ pub struct ZooCfg {
     /// Empty for a single server.
     pub servers: BTreeMap<ServerId, Member>,
     pub client_addr: SocketAddr,
+    /// `clientPortListenBacklog`, for the plaintext and the secure port.
+    pub client_backlog: Option<u32>,
     pub peer_addr: SocketAddr,
     /// `quorumListenOnAllIPs`.
     pub listens_everywhere: bool,
@@ -175,6 +177,8 @@ pub struct ZooCfg {
     pub log_dir: Option<PathBuf>,
     /// `datadir.autocreate`: a missing directory is created.
     pub creates_dir: bool,
+    /// `db.autocreate`: a new ensemble with an empty tree needs no file `initialize`.
+    pub creates_tree: bool,
     /// `java.net.preferIPv4Stack`: wildcard addresses accept only IPv4.
     pub prefers_ipv4: bool,
     /// `tickTime`, ms.
@@ -290,6 +294,7 @@ impl ZooCfg {
             None
         };
         let this_server = servers.get(&me).or(only_line);
+        file.check_peer_type(this_server);
         let mut timeout_ms = |key, ticks| {
             // −1 selects the default.
             let ms = file.number(key, -1, -1..=i32::MAX)?;
@@ -304,6 +309,7 @@ impl ZooCfg {
         }
         let everywhere = file.switch("quorumListenOnAllIPs");
         let log_dir = file.text("dataLogDir").map(PathBuf::from);
+        file.warn_of_stores_without_location();
         let client_tls = file.client_tls(this_server)?;
         let secure_addr = client_tls.as_ref().and_then(|tls| tls.addr);
         let peer_auth = file.peer_auth()?;
@@ -321,6 +327,7 @@ impl ZooCfg {
             path: None,
             me,
             client_addr: file.client_addr(this_server, secure_addr)?,
+            client_backlog: file.client_backlog(),
             client_tls,
             peer_tls: file.peer_tls()?,
             peer_auth,
@@ -332,6 +339,7 @@ impl ZooCfg {
             data_dir,
             prefers_ipv4: file.switch("java.net.preferIPv4Stack"),
             creates_dir: file.flag_or("datadir.autocreate", true)?,
+            creates_tree: !file.has("db.autocreate") || file.switch("db.autocreate"),
             tick_ms,
             init_limit,
             sync_limit,
@@ -455,6 +463,7 @@ impl ZooCfg {
         let secure = self.client_tls.as_ref().and_then(|tls| tls.addr);
         let secure_port = secure.map_or(-1, |addr| i32::from(addr.port()));
         let log_dir = self.log_dir.as_ref().unwrap_or(&self.data_dir);
+        let backlog = self.client_backlog.map_or(-1, i64::from);
         let mut lines = vec![
             ("clientPort", self.client_addr.port().to_string()),
             ("secureClientPort", secure_port.to_string()),
@@ -466,7 +475,7 @@ impl ZooCfg {
             ("maxClientCnxns", per_addr.to_string()),
             ("minSessionTimeout", self.session_timeout_ms.0.to_string()),
             ("maxSessionTimeout", self.session_timeout_ms.1.to_string()),
-            ("clientPortListenBacklog", "-1".to_string()),
+            ("clientPortListenBacklog", backlog.to_string()),
         ];
         let Some(this_server) = self.member(self.me) else {
             lines.push(("serverId", "0".to_string()));
@@ -765,7 +774,11 @@ mod tests {
     #[test]
     fn configuration_accepted_by_zookeeper_is_accepted() {
         for (line, warning) in [
-            ("maxTimeToWaitForEpoch=2000", ""),
+            ("maxTimeToWaitForEpoch=2000", "is not supported"),
+            ("peerType=Participant", ""),
+            ("peerType=observer\nserver.1=a:1:2", "role is participant"),
+            ("clientPortListenBacklog=-1", ""),
+            ("db.autocreate=no", "false is used"),
             (
                 "clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
                 "",
@@ -791,7 +804,7 @@ mod tests {
             ),
             ("enforceQuota=yes", "false is used"),
             (
-                "reconfigEnabled=false\nssl.keyStore.password=a\nzookeeper.preAllocSize=1",
+                "reconfigEnabled=false\nssl.keyStore.password=a\nzookeeper.commitLogCount=1",
                 "",
             ),
             ("reconfigEnabled=true", ""),

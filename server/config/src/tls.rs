@@ -1,7 +1,7 @@
 //! The TLS settings of the client, quorum, admin and metrics ports. In ZooKeeper: `X509Util`.
 
 use super::file::{File, resolve};
-use super::{ClientTls, HttpTls, PeerTls, Result, invalid};
+use super::{ClientTls, ConfigError, HttpTls, PeerTls, Result, invalid};
 use gamekeeper_core::members::Member;
 use gamekeeper_tokio::tls::{ClientNames, PeerCertificate, Store, Suites, TlsFiles};
 use std::net::{Ipv6Addr, SocketAddr};
@@ -59,14 +59,19 @@ impl File<'_> {
             } else {
                 ClientNames::Unchecked
             };
+        let client_keys = self.store("ssl.quorum.client.keyStore");
         let files = TlsFiles {
             suites: self.suites("ssl.quorum.")?,
+            keys: Some(self.key_store("ssl.quorum.")?),
+            // A member also makes outgoing connections, so it always needs this trust store.
+            trust: Some(self.trust_store("ssl.quorum.", "")?),
+            server_trust: self.store("ssl.quorum.server.trustStore"),
+            // The separate key store exists for certificates that have only one usage each.
+            members: client_keys.is_none(),
+            client_keys,
             peer,
-            members: true,
             names,
             client_names,
-            // A member also makes outgoing connections, so it always needs a trust store.
-            ..self.stores("ssl.quorum.", PeerCertificate::Needed, "")?
         };
         Ok(Some(PeerTls {
             files,
@@ -151,31 +156,66 @@ impl File<'_> {
         ))
     }
 
-    /// The stores that are configured under `prefix`. The trust store is used only if `peer`
-    /// enables certificate verification. `alternative` is appended to the error for a missing trust
-    /// store, and tells the operator how to run without one.
-    fn stores(&self, prefix: &str, peer: PeerCertificate, alternative: &str) -> Result<TlsFiles> {
-        let keys = self.store(&format!("{prefix}keyStore"));
-        if keys.is_none() {
-            return invalid(format!(
+    fn key_store(&self, prefix: &str) -> Result<Store> {
+        self.store(&format!("{prefix}keyStore")).ok_or_else(|| {
+            ConfigError(format!(
                 "{prefix}keyStore.location is missing: specify a PEM, JKS or PKCS12 file with the \
                  private key and its certificates"
-            ));
-        }
-        let verifies = peer != PeerCertificate::Ignored;
-        let trust = self.store(&format!("{prefix}trustStore"));
-        if verifies && trust.is_none() {
-            return invalid(format!(
+            ))
+        })
+    }
+
+    /// `alternative` is appended to the error for a missing trust store, and tells the operator how to
+    /// run without one.
+    fn trust_store(&self, prefix: &str, alternative: &str) -> Result<Store> {
+        self.store(&format!("{prefix}trustStore")).ok_or_else(|| {
+            ConfigError(format!(
                 "{prefix}trustStore.location is missing: specify a PEM, JKS or PKCS12 file with the \
                  trusted CA certificates{alternative}"
-            ));
-        }
+            ))
+        })
+    }
+
+    /// The stores under `prefix`, for a port that only accepts connections. A trust store is used only
+    /// if `peer` enables certificate verification.
+    fn stores(&self, prefix: &str, peer: PeerCertificate, alternative: &str) -> Result<TlsFiles> {
+        let keys = self.key_store(prefix)?;
+        // The metrics port has no separate store.
+        let separate = if prefix.starts_with("ssl.") {
+            self.store(&format!("{prefix}server.trustStore"))
+        } else {
+            None
+        };
+        let server_trust = match separate {
+            _ if peer == PeerCertificate::Ignored => None,
+            Some(store) => Some(store),
+            None => Some(self.trust_store(prefix, alternative)?),
+        };
         Ok(TlsFiles {
-            keys,
-            trust: if verifies { trust } else { None },
+            keys: Some(keys),
+            server_trust,
             peer,
             ..TlsFiles::default()
         })
+    }
+
+    /// Warns of each separate store that has a password but no location, because the shared store is
+    /// then used in its place.
+    pub(crate) fn warn_of_stores_without_location(&mut self) {
+        for name in [
+            "ssl.server.trustStore",
+            "ssl.quorum.server.trustStore",
+            "ssl.quorum.client.keyStore",
+        ] {
+            let get = |setting| self.peek(&format!("{name}.{setting}"));
+            if let (None, Some((line, _))) =
+                (get("location"), get("password").or(get("passwordPath")))
+            {
+                self.warn(format!(
+                    "line {line}: {name} is not used, because {name}.location is missing"
+                ));
+            }
+        }
     }
 
     /// The cipher suites that remain after `protocol`, `enabledProtocols` and `ciphersuites`.
@@ -358,9 +398,36 @@ mod tests {
             assert!(!format!("{files:?}").contains("hidden"));
             assert_eq!(files.keys.unwrap().password, Password::File("p".into()));
             assert_eq!(
-                files.trust.unwrap().password,
+                files.server_trust.or(files.trust).unwrap().password,
                 Password::Text("hidden".into())
             );
+        }
+    }
+
+    #[test]
+    fn separate_stores_have_their_own_passwords() {
+        let lines = "ssl.keyStore.password=shared\nssl.trustStore.password=shared\n\
+                     ssl.server.trustStore.location=st\nssl.server.trustStore.passwordPath=p\n\
+                     ssl.server.trustStore.type=PEM\nssl.client.keyStore.location=ck\n\
+                     ssl.client.keyStore.type=jks";
+        let ([clients, quorum], warnings) = both(lines);
+        let separate = Some(Store::new("st", None, Some("p")));
+        assert_eq!(
+            (clients.server_trust, clients.trust),
+            (separate.clone(), None)
+        );
+        assert_eq!(quorum.server_trust, separate);
+        assert_eq!(quorum.trust, Some(Store::new("qt", Some("shared"), None)));
+        assert_eq!(quorum.client_keys, Some(Store::new("ck", None, None)));
+        assert_eq!(warnings, "");
+    }
+
+    #[test]
+    fn separate_store_without_a_location_is_reported() {
+        let (_, warnings) = both("ssl.server.trustStore.password=a");
+        for prefix in ["ssl", "ssl.quorum"] {
+            let expected = format!("{prefix}.server.trustStore.location is missing");
+            assert!(warnings.contains(&expected), "{warnings}");
         }
     }
 

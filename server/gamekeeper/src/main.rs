@@ -4,6 +4,7 @@
 
 mod audit;
 mod backup;
+mod initialize;
 mod kerberos;
 mod own_address;
 mod recover;
@@ -517,12 +518,16 @@ async fn run(
     if cfg.prefers_ipv4 {
         runtime.prefer_ipv4();
     }
+    if let Some(backlog) = cfg.client_backlog {
+        runtime.set_backlog(cfg.client_addr, backlog);
+    }
     if is_log_lost {
         runtime.accept_lost_log();
     }
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
     settings.zab.origin = takeover::origin::reported(cfg)?;
+    settings.zab.file.needs_data = !initialize::allows_empty_tree(cfg);
     let silence_ticks = settings.zab.init_limit.max(settings.zab.sync_limit);
     let silence_ms = silence_ticks.saturating_mul(settings.zab.tick_ms);
     runtime.set_link_silence_max(Duration::from_millis(silence_ms));
@@ -832,6 +837,9 @@ impl Monitor for ProductionMonitor {
         if let Event::RewriteFile { members, version } = event {
             self.rewrites
                 .send_replace(Some((members.clone(), *version)));
+        }
+        if initialize::proves_joined(event) {
+            initialize::delete(&self.cfg);
         }
         if let Event::Role(role) = event {
             self.role = *role;

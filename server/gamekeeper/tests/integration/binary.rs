@@ -282,9 +282,9 @@ fn a_configuration_can_be_checked_without_a_start() {
             "multiAddress.enabled is not supported",
         ),
         (
-            "preAllocSize=1",
+            "commitLogCount=1",
             0,
-            "not needed by Gamekeeper: preAllocSize",
+            "not needed by Gamekeeper: commitLogCount",
         ),
         ("tickTim=1\nssl.crl=true", 2, "did you mean tickTime?"),
     ] {

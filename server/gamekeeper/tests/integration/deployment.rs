@@ -220,6 +220,17 @@ impl Host {
         assert!(sent.expect("runs").success());
     }
 
+    /// Sends SIGSTOP, and waits until the server's main thread has stopped.
+    #[cfg(target_os = "linux")]
+    pub fn pause(&self) {
+        self.signal("-STOP");
+        let pid = self.process.borrow().as_ref().expect("runs").id();
+        wait_until("the server to pause", || {
+            let status = fs::read_to_string(format!("/proc/{pid}/status"));
+            status.expect("runs").contains("(stopped)")
+        });
+    }
+
     /// Waits until the server stops by itself, and returns its exit code.
     #[track_caller]
     pub fn wait_exit(&self) -> Option<i32> {

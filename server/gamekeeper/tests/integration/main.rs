@@ -1,5 +1,7 @@
 //! All integration tests of the crate, in one binary so that they are linked once.
 
+#[cfg(target_os = "linux")]
+mod backlog;
 mod binary;
 #[cfg(target_os = "linux")]
 mod container;
@@ -11,6 +13,7 @@ mod floods;
 #[path = "../../../tests/integration/free_addr.rs"]
 mod free_addr;
 mod identity;
+mod initialize;
 mod lost_log;
 mod membership;
 mod memory;

@@ -1,8 +1,10 @@
 //! Ensembles whose servers connect with TLS.
 
 use crate::binary::{Site, run, temp_dir};
-use crate::deployment::{RECONFIG, hosts, kill_all, lines, start_all};
+use crate::deployment::{Host, RECONFIG, hosts, kill_all, lines, start_all, wait_until};
 use crate::free_addr::free_addr;
+use crate::operator::get;
+use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::fs;
 use tempfile::TempDir;
@@ -55,27 +57,107 @@ fn tls_mismatch_is_logged_by_both_servers() {
     without.logs("the peer uses TLS and this server does not");
 }
 
-#[test]
-fn a_certificate_for_its_host_lets_a_server_join_only_while_it_is_a_member() {
+type Authority = CertifiedIssuer<'static, KeyPair>;
+
+fn create_ca(name: &str) -> Authority {
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    ca.distinguished_name.push(DnType::CommonName, "ca");
-    let key = || KeyPair::generate().expect("makes a key");
-    let ca = CertifiedIssuer::self_signed(ca, key()).expect("signs");
+    ca.distinguished_name.push(DnType::CommonName, name);
+    CertifiedIssuer::self_signed(ca, KeyPair::generate().expect("makes a key")).expect("signs")
+}
+
+/// Returns a key store for 127.0.0.1.
+fn issue(ca: &Authority, usages: &[ExtendedKeyUsagePurpose]) -> String {
+    let key = KeyPair::generate().expect("makes a key");
+    let mut certificate = CertificateParams::new(["127.0.0.1".to_string()]).expect("is an address");
+    certificate.extended_key_usages = usages.to_vec();
+    key.serialize_pem() + &certificate.signed_by(&key, ca).expect("signs").pem()
+}
+
+/// Writes each store to the file of its name, and returns the settings for them.
+fn write_stores(host: &Host, prefix: &str, stores: &[(&str, String)]) -> String {
+    let mut settings = String::new();
+    for (name, content) in stores {
+        fs::write(host.path(name), content).expect("writes");
+        settings += &format!("{prefix}{name}.location={}\n", host.path(name).display());
+    }
+    settings
+}
+
+#[test]
+fn members_use_and_reload_separate_stores_for_each_direction() {
+    let [servers, clients] = ["servers", "clients"].map(create_ca);
+    let all = hosts::<2>();
+    // Both servers dial with a certificate that only the trust store for outgoing connections accepts.
+    for host in &all {
+        let stores = [
+            ("keyStore", issue(&servers, &[ServerAuth])),
+            ("trustStore", servers.pem()),
+            ("client.keyStore", issue(&servers, &[])),
+            ("server.trustStore", clients.pem()),
+        ];
+        let settings = write_stores(host, "ssl.quorum.", &stores) + "sslQuorum=true";
+        host.configure(&lines(&all), &settings);
+        host.start();
+    }
+    wait_until("a rejection", || {
+        all.iter()
+            .any(|host| host.read("log").contains("the trust store has neither"))
+    });
+    assert!(!all.iter().any(Host::serves));
+    let renewed = create_ca("renewed");
+    for host in &all {
+        let stores = [
+            ("client.keyStore", issue(&renewed, &[ClientAuth])),
+            ("server.trustStore", renewed.pem()),
+        ];
+        write_stores(host, "", &stores);
+    }
+    all.iter().for_each(Host::wait_ready);
+    let (_, metrics) = get(all[0].admin, "/metrics");
+    for name in [
+        "keyStore",
+        "trustStore",
+        "client.keyStore",
+        "server.trustStore",
+    ] {
+        assert!(metrics.contains(&format!("/{name}\"}} ")), "{name}");
+    }
+}
+
+#[test]
+fn a_client_presents_its_separate_key_store() {
+    let [servers, clients] = ["servers", "clients"].map(create_ca);
+    let [host] = hosts();
+    let shared = [
+        ("keyStore", issue(&servers, &[])),
+        ("trustStore", servers.pem()),
+    ];
+    let shared = write_stores(&host, "zookeeper.ssl.", &shared);
+    let separate = write_stores(&host, "ssl.", &[("server.trustStore", clients.pem())]);
+    let port = host.clients.port();
+    let address = format!("secureClientPort={port}\nsecureClientPortAddress=127.0.0.1");
+    host.configure(&host.line(), &format!("{shared}{separate}{address}"));
+    host.start();
+    host.wait_ready();
+    let own = [("client.keyStore", issue(&clients, &[ClientAuth]))];
+    let own = write_stores(&host, "zookeeper.ssl.", &own);
+    for (own, code) in [("", 1), (own.as_str(), 0)] {
+        let file = host.path("client.properties").display().to_string();
+        fs::write(&file, format!("{shared}{own}zookeeper.client.secure=true")).expect("writes");
+        let (actual, text) = host.run("status", &["--local", "--client-configuration", &file]);
+        assert_eq!(actual, Some(code), "{text}");
+    }
+}
+
+#[test]
+fn a_certificate_for_its_host_lets_a_server_join_only_while_it_is_a_member() {
+    let ca = create_ca("ca");
     let all = hosts::<4>();
     for host in &all {
-        let key = key();
-        let names = CertificateParams::new(["127.0.0.1".to_string()]);
-        let signed = names.expect("is an address").signed_by(&key, &ca);
-        let own = host.path("own.pem");
-        let trusted = host.path("trusted.pem");
-        fs::write(&own, key.serialize_pem() + &signed.expect("signs").pem()).expect("writes");
-        fs::write(&trusted, ca.pem()).expect("writes");
-        let settings = format!(
-            "{RECONFIG}\nsslQuorum=true\nssl.quorum.keyStore.location={}\nssl.quorum.trustStore.location={}",
-            own.display(),
-            trusted.display()
-        );
+        let stores = [("keyStore", issue(&ca, &[])), ("trustStore", ca.pem())];
+        let stores = write_stores(host, "ssl.quorum.", &stores);
+        let settings = format!("{RECONFIG}\nsslQuorum=true\n{stores}");
         host.configure(&lines(&all[..usize::from(host.id).max(3)]), &settings);
     }
     start_all(&all[..3]);
