@@ -12,10 +12,12 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
 from jobs import OUT, SIM, Job, Plan, Violation, find_results, format_date, read_commit, write_atomically
+from nights import Miss, Night
 
 DIRECTORY = Path("runs/nightly-history")
 # This file distinguishes a history without failures from a lost one.
 BEGINNING = DIRECTORY / "beginning.json"
+NIGHTS = DIRECTORY / "nights"
 KNOWN = Path("ci/known-failures.txt")
 FIXED = Path("ci/fixed-failures.txt")
 ENTRY_FILE = "entry.json"
@@ -82,6 +84,8 @@ def read_list(path):
 class History:
     def __init__(self):
         self.entries = []
+        # By the time at which each has started.
+        self.nights = {}
         # The start of the first run that the history covers, or None if that is not known.
         self.since = None
         # The reasons to fail the run.
@@ -100,14 +104,20 @@ class History:
     def read(self):
         try:
             paths = sorted(DIRECTORY.iterdir()) if DIRECTORY.exists() else []
+            paths += sorted(NIGHTS.iterdir()) if NIGHTS in paths else []
         except OSError as error:
             self.report_unreadable(DIRECTORY, error)
             return
         for path in paths:
+            if path == NIGHTS or path.name.startswith("."):
+                continue
             try:
                 if path == BEGINNING:
                     self.since = float(json.loads(path.read_text())["run_started"])
-                elif not path.name.startswith("."):
+                elif path.parent == NIGHTS:
+                    night = Night.load(path)
+                    self.nights[night.run_started] = night
+                else:
                     stored = json.loads((path / ENTRY_FILE).read_text())
                     self.entries.append(Entry(Sighting(**stored["first"]), Sighting(**stored["last"])))
             except (OSError, ValueError, TypeError, KeyError) as error:
@@ -126,6 +136,9 @@ class History:
     def is_known(self, entry):
         return entry.first.signature.strip() in self.known
 
+    def list_unfixed(self, is_known):
+        return [entry for entry in self.entries if not self.is_fixed(entry) and self.is_known(entry) == is_known]
+
     def record_jobs(self, plan):
         """Adds the violations in the directories of all jobs, even of unfinished ones or of another run than `plan`.
 
@@ -134,17 +147,21 @@ class History:
         stored = {entry.id: entry.last for entry in self.entries}
         # Generated seeds come first, because their commands need no file.
         for directory in sorted(OUT.glob("*/"), key=lambda path: (not path.name.startswith("sweep-"), path)):
+            job = Job(directory.name, plan)
+            if find_results([job.results]):
+                started = read_plan(job).started
+                self.nights.setdefault(started, Night(started))
             # An edit can move a panic to another line. Those that have not moved take their entries first.
             places = {entry.last.identity for entry in self.entries}
-            for sighting in sorted(
-                read_sightings(Job(directory.name, plan)), key=lambda seen: seen.identity not in places
-            ):
+            for sighting in sorted(read_sightings(job), key=lambda seen: seen.identity not in places):
                 self.add(sighting)
         # Saving comes last, so that the page shows every entry even if the disk is full.
         for entry in self.entries:
             is_unreadable = entry.id not in stored and (entry.directory / ENTRY_FILE).exists()
             if entry.last != stored.get(entry.id) and not is_unreadable:
                 entry.save()
+        for night in self.nights.values():
+            night.save(NIGHTS)
 
     def add(self, sighting):
         # A fixed entry must not absorb the same symptom from a later run.
@@ -155,9 +172,12 @@ class History:
         ]
         entry = find_entry(sighting, entries)
         if entry is None:
-            self.entries.append(Entry(sighting, sighting))
+            entry = Entry(sighting, sighting)
+            self.entries.append(entry)
         elif sighting.run_started > entry.last.run_started:
             entry.last = sighting
+        if sighting.service_level:
+            self.nights[sighting.run_started].add(sighting.command, Miss(entry.id, sighting.runs))
 
     def begin_if_missing(self, plan):
         if not BEGINNING.exists():
@@ -165,11 +185,17 @@ class History:
             write_atomically(BEGINNING, json.dumps({"run_started": self.since}))
 
 
+def read_plan(job):
+    """Returns the plan of the run that has written a job's directory."""
+    status = job.read_status()
+    # Without a status, the code that has run is not certain.
+    return Plan(**status.plan) if status else replace(job.plan, has_changes=True)
+
+
 def read_sightings(job):
     """Returns the violations of a job. An unreadable file may hide one, and therefore counts as one."""
     status = job.read_status()
-    # Without a status, the code that has run is not certain.
-    plan = Plan(**status.plan) if status else replace(job.plan, has_changes=True)
+    plan = read_plan(job)
     sightings = [Sighting.of(Violation(**violation), plan) for violation in status.violations] if status else []
     for path in find_results([job.results, job.controls]):
         try:
@@ -179,6 +205,9 @@ def read_sightings(job):
             text = f"the results in {path} were unreadable"
             command = f"ci/nightly.sh --first {plan.first} --budget {plan.budget_minutes} --shards {plan.shards} build {job.name} report"
             violations = [Violation(text, position=None, heading=text, seed=plan.first, command=command)]
+        # A regression scenario must be valid without its mutant, so a control may not even miss a service level.
+        if path.is_relative_to(job.controls):
+            violations = [replace(violation, service_level=None) for violation in violations]
         # The report rejects results of another commit, but their violations are real at that commit.
         origin = replace(plan, commit=read_commit(path) or plan.commit)
         sightings += [Sighting.of(violation, origin) for violation in violations]
@@ -187,7 +216,9 @@ def read_sightings(job):
 
 def find_entry(sighting, entries):
     """Returns the entry of the same failure, or None."""
-    similar = [entry for entry in entries if entry.last.signature == sighting.signature]
+    # An invariant can change its kind, and the entry of a miss must not absorb a broken rule.
+    alike = [entry for entry in entries if entry.last.service_level == sighting.service_level]
+    similar = [entry for entry in alike if entry.last.signature == sighting.signature]
     unmoved = [entry for entry in similar if entry.last.position == sighting.position]
     edited = [entry for entry in similar if entry.last.commit != sighting.commit]
     return next(iter(unmoved + edited), None)

@@ -124,12 +124,22 @@ class Violation:
     heading: str
     seed: int
     command: str
+    # The name of the invariant, if the seed has only missed a service level.
+    service_level: str | None = field(default=None, kw_only=True)
+    # The number of runs in the same results file that have failed in this way.
+    runs: int = field(default=1, kw_only=True)
 
     @staticmethod
     def of(failure):
         """Converts a failure of `sim merge --json`."""
         return Violation(
-            failure["signature"], failure.get("position"), failure["heading"], failure["seeds"][0], failure["replay"]
+            failure["signature"],
+            failure.get("position"),
+            failure["heading"],
+            failure["seeds"][0],
+            failure["replay"],
+            service_level=failure.get("service_level"),
+            runs=failure["count"],
         )
 
     @property

@@ -2,6 +2,7 @@
 
 Tests the working tree, replaces runs/nightly, and writes runs/nightly/report/report.md.
 A failure stays in runs/nightly-history, and fails every run until it is listed as known or fixed.
+A missed service level stays there too, but fails the run only if it is frequent.
 
 A scheduler runs the jobs separately, and passes their directories in runs/nightly on:
   1. build, which takes the options

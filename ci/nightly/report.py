@@ -7,6 +7,7 @@ import tempfile
 import textwrap
 from pathlib import Path
 
+import misses
 from history import DIRECTORY, FIXED, KNOWN, History
 from jobs import (
     OUT,
@@ -65,8 +66,9 @@ def format_command(command, origin):
     return f"{command}   # at {describe_commit(origin)}"
 
 
-def describe(entry, is_known):
+def describe(entry, history):
     """Yields the paragraphs about an entry of the history."""
+    is_known = history.is_known(entry)
     first = entry.first
     copy = HISTORY_COPY / entry.directory.name
     yield f"### `` {first.heading} ``"
@@ -82,8 +84,15 @@ def describe(entry, is_known):
     if entry.last.run_started != first.run_started:
         yield f"Last seen on {entry.last.date}:"
         yield format_block(format_command(entry.last.command, entry.last))
+    if first.service_level:
+        yield f"Runs that have missed `{first.service_level}` in this way: {misses.count_runs(history, entry)}."
+        night = history.nights.get(entry.last.run_started)
+        others = [command for command, miss in night.misses.items() if miss.entry == entry.id] if night else []
+        yield format_block(
+            "\n".join(format_command(other, entry.last) for other in others if other != entry.last.command)
+        )
     removal = f"remove its line from `{KNOWN}`, and " if is_known else ""
-    yield f"With the fix, {removal}add this line to `{FIXED}`:"
+    yield f"With the {'diagnosis' if first.service_level else 'fix'}, {removal}add this line to `{FIXED}`:"
     yield format_block(f"{entry.id} {first.signature}")
     if not is_known:
         yield f"If the fix can wait, add this line to `{KNOWN}`:"
@@ -101,19 +110,18 @@ class Findings:
         self.undecided = []
         self.never_evaluated = []
 
-    def list_unfixed(self, is_known):
-        history = self.history
-        return [
-            entry for entry in history.entries if not history.is_fixed(entry) and history.is_known(entry) == is_known
-        ]
+    def is_new(self, entry):
+        return entry.first.run_started == self.plan.started
 
-    def list_new(self):
-        return [entry for entry in self.list_unfixed(is_known=False) if entry.first.run_started == self.plan.started]
+    def list_failures(self):
+        """Returns the entries that fail every run."""
+        return [entry for entry in self.history.list_unfixed(is_known=False) if not entry.first.service_level]
 
     def collect(self, job):
         # The history is saved first, so that no later step can lose a failure.
         self.history.record_jobs(self.plan)
-        unshrunk = [entry for entry in self.list_new() if entry.first.is_simulated and not entry.shrunk_page.exists()]
+        new = filter(self.is_new, self.history.list_unfixed(is_known=False))
+        unshrunk = [entry for entry in new if entry.first.is_simulated and not entry.shrunk_page.exists()]
         for entry in unshrunk:
             shrink(job, entry, max(1, min(SHRINK_SECONDS, SHRINK_SECONDS_TOTAL // len(unshrunk))))
         self.history.begin_if_missing(self.plan)
@@ -142,6 +150,8 @@ class Findings:
         verdicts = ", ".join(f"{count} {verdict}" for verdict, count in summary["verdicts"].items())
         link = "[The page of the sweeps](sweeps/index.html)"
         self.totals.append(f"Of {summary['runs']} runs: {verdicts}. {link} has timelines and coverage.")
+        if missed := sum(failure["count"] for failure in summary["failures"] if failure.get("service_level")):
+            self.totals.append(f"Invalid runs that have only missed a service level: {missed}.")
         self.undecided = [failure for failure in summary["failures"] if failure["verdict"] != "invalid"]
         for name, counts in summary["properties"].items():
             if not counts["violated"] and not counts.get("evaluations", {}).get("evaluated"):
@@ -158,8 +168,9 @@ class Findings:
             job.status.problems.append(f"Over {UNDECIDED_PERCENT_MAX}% of the generated seeds have no verdict.")
 
     def list_problems(self):
-        if unlisted := self.list_unfixed(is_known=False):
+        if unlisted := self.list_failures():
             yield f"Failures that are listed neither as known nor as fixed: {len(unlisted)}."
+        yield from misses.list_problems(self.history, self.plan.started)
         yield from self.history.problems
 
     def describe_failures(self):
@@ -168,14 +179,18 @@ class Findings:
             yield f"**The history was missing** from `{DIRECTORY}`. Unless this is the first run, earlier failures are lost."
         elif history.since:
             yield f"The history of failures begins on {format_date(history.since)}."
-        new = self.list_new()
-        known = self.list_unfixed(is_known=True)
-        earlier = [entry for entry in self.list_unfixed(is_known=False) if entry not in new]
-        for title, entries in (("New failures", new), ("Open failures", earlier), ("Known failures", known)):
+        known = history.list_unfixed(is_known=True)
+        sections = {
+            "New failures": [entry for entry in self.list_failures() if self.is_new(entry)],
+            "Open failures": [entry for entry in self.list_failures() if not self.is_new(entry)],
+            "Missed service levels": misses.list_open(history),
+            "Known failures": known,
+        }
+        for title, entries in sections.items():
             if entries:
                 yield f"## {title}"
             for entry in entries:
-                yield from describe(entry, history.is_known(entry))
+                yield from describe(entry, history)
         if unused := sorted(set(history.known) - {entry.first.signature.strip() for entry in known}):
             yield f"These lines of `{KNOWN}` match no open failure. Remove those that are fixed, or they hide a regression:"
             yield format_block("\n".join(unused))
@@ -219,8 +234,9 @@ def write(plan):
     problems = list(findings.list_problems())
     problems += [problem for job in jobs for problem in job.status.problems]
     problems += [f"The job `{job.name}` is missing or did not finish." for job in jobs if not job.status.has_finished]
+    missed = misses.summarise(findings.history)
     paragraphs = [
-        f"# Nightly run: {'FAILED' if problems else 'passed'}",
+        f"# Nightly run: {'FAILED' if problems else 'passed'}" + (f", with {missed}" if missed else ""),
         "\n".join(f"- {problem}" for problem in problems),
         f"Started on {format_date(plan.started)} with seed {plan.first}, at {describe_commit(plan)}.",
         f"On GitHub, the linked files are in the artifact `report`; unpack it to `{PAGE.parent}`.",
@@ -234,4 +250,6 @@ def write(plan):
     page = "\n\n".join(filter(None, paragraphs)) + "\n"
     PAGE.write_text(page)
     print(f"\n{page}\nwritten: {PAGE}")
+    if missed and os.environ.get("GITHUB_ACTIONS"):
+        print(f"::warning title=Missed service levels::The nightly run has {missed}; see its summary.")
     return not problems

@@ -39,6 +39,10 @@ FAKES = {
 }
 
 
+def miss(name="TimelyExpiry", text="is late"):
+    return INVALID | {"property": name, "is_service_level": True, "symptom": {"kind": "message", "text": text}}
+
+
 class NightlyTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -143,6 +147,72 @@ class NightlyTest(unittest.TestCase):
         page = self.expect([ONE_FAILURE], outcomes={7: INVALID})
         self.assertRegex(page, r"(?s)## New failures.*--seed 7   # at commit \w+ with uncommitted changes")
         self.expect([ONE_FAILURE])
+
+    def test_missed_service_level_is_listed_first_and_warned_of_until_it_is_closed(self):
+        commit = self.commit("late")
+        self.expect([], outcomes={7: miss(), 8: miss(), "1000001 --intensity 3": miss()})
+        self.assertNotIn("::warning", self.start("report").stdout)
+        self.commit("the same seeds pass now")
+        page = self.expect([])
+        self.assertTrue(page.startswith("# Nightly run: passed, with 3 open misses of service levels\n"), page)
+        first_section = page.split("\n## ")[1]
+        self.assertTrue(first_section.startswith("Missed service levels"), page)
+        for text in ("shrunk.html", "shrunk.toml", f"sim --seed 7   # at commit {commit}", "--seed 1000001 "):
+            self.assertIn(text, first_section)
+        self.assertRegex(self.start("report", GITHUB_ACTIONS="true").stdout, "(?m)^::warning .*::.*3 open misses")
+        self.follow_advice(page, "fixed")
+        output = self.start("report", GITHUB_ACTIONS="true").stdout
+        self.assertIn("# Nightly run: passed\n", output)
+        self.assertNotRegex(output, "TimelyExpiry|::warning")
+
+    def test_service_level_fails_with_five_misses_over_all_shards_sweeps_and_symptoms(self):
+        four = {0: miss(), 2: miss(), 1: miss(text="is early"), "1000001 --intensity 3": miss()}
+        four |= {seed: miss("TimelyFailover") for seed in range(4, 8)}
+        self.assertIn("8 open misses", self.expect([], "--budget 1 --first 0 --shards 2", outcomes=four))
+        self.expect([], "sweep-0 report", outcomes=four)
+        five = four | {"0 --scenario scenarios/story.toml": miss()}
+        page = self.expect(["`TimelyExpiry` was missed by 5 runs"], "scenarios report", outcomes=five)
+        self.follow_advice(page, "known")
+        self.expect([], "report")
+        self.write("ci/known-failures.txt", "")
+        self.assertIn("9 open misses", self.expect([]))
+
+    def test_service_level_fails_when_it_is_missed_in_three_nights_in_a_row(self):
+        self.expect([], outcomes={7: miss(), 8: miss("TimelyFailover")})
+        self.expect([], outcomes={7: miss(text="is early")})
+        self.expect([], "report")
+        # A night without results neither extends the series nor ends it.
+        self.start("--budget 1", BUILD="101")
+        in_a_row = ["`TimelyExpiry` was missed in 3 nightly runs in a row"]
+        page = self.expect(in_a_row, outcomes={9: miss(), 10: miss("TimelyFailover")})
+        self.follow_advice(page, "fixed")
+        self.expect([], "report")
+        self.write("ci/fixed-failures.txt", "")
+        self.expect([])
+        self.expect([], outcomes={7: miss()})
+
+    def test_missed_service_level_hides_no_broken_rule_with_the_same_symptom(self):
+        self.expect([], outcomes={7: miss("P5", "went back")})
+        page = self.expect([ONE_FAILURE], outcomes={7: INVALID})
+        self.assertIn("FAILED, with 1 open miss of a service level", page)
+
+    def test_control_that_misses_a_service_level_is_a_failure(self):
+        self.expect([ONE_FAILURE, "its mutant"], outcomes={900: miss()}, MUTANTS="1", BROKEN="1")
+
+    def test_unreadable_record_of_a_night_fails_and_is_kept(self):
+        self.expect([], outcomes={7: miss()})
+        [night] = self.root.glob("runs/nightly-history/nights/*")
+        night.write_text("[]")
+        self.expect(["unreadable"], "report")
+        self.assertEqual(night.read_text(), "[]")
+
+    def test_history_of_release_0_2_stays_open_until_it_is_listed(self):
+        shutil.copytree(ROOT / "ci/nightly/history-0.2", self.root / "runs/nightly-history")
+        page = self.expect([ONE_FAILURE], outcomes={8: miss()})
+        self.assertRegex(page, "(?s)## Open failures.*--seed 7 .*## Missed service levels.*--seed 8 ")
+        [entry] = (ROOT / "ci/nightly/history-0.2").glob("*-7-*")
+        self.write("ci/fixed-failures.txt", entry.name.replace("-", " "))
+        self.expect([], "report")
 
     def test_panics_in_two_lines_stay_two_failures_when_an_edit_moves_one(self):
         def panic_at(line):
