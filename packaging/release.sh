@@ -36,7 +36,8 @@
 set -euo pipefail
 umask 022
 out=${OUT:+$(realpath -m "$OUT")} prebuilt=${BINARIES:+$(realpath "$BINARIES")}
-profdata=${LLVM_PROFDATA:+$(realpath -ms "$LLVM_PROFDATA")}
+# shellcheck source=ci/steps/train.sh
+source "$(dirname "$0")/../ci/steps/train.sh"
 cd "$(dirname "$0")/.."
 
 target=$(ci/steps/cargo-output.sh target)
@@ -71,31 +72,18 @@ step_check() {
   [ "${TAG:-v$version}" = "v$version" ] || fail "the tag is $TAG, but Cargo.toml has version $version"
 }
 
-# RUSTC_FLAGS CARGO_ARGUMENT...: builds the server's packages. The flags are the elements of a TOML array.
-compile() {
-  local variable
-  for variable in RUSTFLAGS CARGO_ENCODED_RUSTFLAGS; do
-    [ -z "${!variable+set}" ] || fail "unset $variable, which would replace the flags of this script even if it is empty"
-  done
-  # With --target, the flags do not apply to procedural macros, which cannot be static. Cargo would
-  # ignore `build.rustflags`, because .cargo/config.toml has flags for a target.
-  cargo build --locked --profile "$profile" --target "$triple" -p gamekeeper -p gamekeeper-cli \
-    --config "target.$triple.rustflags=[$1]" "${@:2}"
+server_options=(--profile "$profile" -p gamekeeper -p gamekeeper-cli)
+
+# SERVER
+run_workloads() {
+  local zkbench
+  cargo build --locked --release -p gamekeeper-bench
+  zkbench=$(ci/steps/cargo-output.sh profile release)/zkbench
+  bench/train.py "$1" "$zkbench"
 }
 
-step_train() {
-  # A separate directory keeps the instrumented binary out of the artifacts.
-  local directory=$target/instrumented zkbench
-  profdata=${profdata:-$(rustc --print target-libdir)/../bin/llvm-profdata}
-  [ -x "$profdata" ] || fail "$profdata not found: run \`rustup component add llvm-tools\`, or set LLVM_PROFDATA"
-  cargo build --locked --release -p gamekeeper-bench
-  # Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
-  compile "'-Cprofile-generate'" --target-dir "$directory" --bin gamekeeper
-  zkbench=$(ci/steps/cargo-output.sh profile release)/zkbench
-  LLVM_PROFILE_FILE=$work/%p.profraw bench/train.py "$directory/$triple/$profile_directory/gamekeeper" "$zkbench"
-  "$profdata" merge -o "$work/merged.profdata" "$work"/*.profraw
-  profile_flag=-Cprofile-use=$work/merged.profdata
-}
+# Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
+step_train() { train "$target/instrumented" run_workloads "${server_options[@]}" --bin gamekeeper; }
 
 step_build() {
   local server=$target/$triple/$profile_directory/gamekeeper guidance=profile-guided changes
@@ -105,7 +93,7 @@ step_build() {
   changes=$(git status --porcelain --untracked-files=no 2> /dev/null || true)
   mkdir -p "$target"
   cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
-  compile "$flags"
+  with_flags "$flags" cargo build "${server_options[@]}"
   # bench/compare.py reports these options if the checksum is that of the binary that it measures.
   echo "$(sha256sum < "$server" | cut -d ' ' -f 1) static, Cargo profile \`$profile\`, $guidance${changes:+, with uncommitted changes}" > "$server.build"
 }

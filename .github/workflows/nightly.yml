@@ -27,7 +27,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0
-      - run: rustup default 1.100
+      # The profile-guided build needs llvm-tools.
+      - run: rustup default 1.100 && rustup component add llvm-tools
       - uses: Swatinem/rust-cache@v2
       - run: ci/nightly.sh build --shards 4 ${BUDGET:+--budget "$BUDGET"}
       - uses: actions/upload-artifact@v7

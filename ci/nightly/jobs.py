@@ -27,6 +27,9 @@ STORE_LIVES = 1_000_000
 STORE_TEST = "the_store_keeps_its_promises"
 # Each mutant needs a build, so a night checks only one of this many shards.
 MUTANT_SHARDS = 7
+BUILD_TRAINED = "ci/simulator/build-trained.sh"
+# That build costs about nine more CPU minutes, and sweeps 1.5 times as fast.
+TRAINED_BUDGET_MINUTES_MIN = 20
 SECONDS_PER_DAY = 86400
 LOG_LINES_SHOWN = 20
 
@@ -272,9 +275,22 @@ def count_verdicts(summary):
     return sum(summary["verdicts"].get(verdict, 0) for verdict in ("valid", "invalid"))
 
 
+def find_reason_not_to_train(job):
+    if job.plan.budget_minutes < TRAINED_BUDGET_MINUTES_MIN:
+        return f"a budget below {TRAINED_BUDGET_MINUTES_MIN} minutes does not repay that build"
+    check = subprocess.run([BUILD_TRAINED, "--check"], capture_output=True, text=True)
+    return check.stderr.strip() if check.returncode else None
+
+
 def build(job):
     write_atomically(PLAN, json.dumps(asdict(job.plan)))
-    built = job.find_cargo_output("executable", "build", "--locked", "--profile", "checked", "--bin", "sim")
+    if reason := find_reason_not_to_train(job):
+        built = job.find_cargo_output("executable", "build", "--locked", "--profile", "checked", "--bin", "sim")
+        job.show(f"The simulator has the Cargo profile `checked`, and is not profile-guided:\n{reason}")
+    else:
+        # The first sweep repeats these seeds, and so reports any that fails in the training.
+        built = job.run(BUILD_TRAINED, str(job.plan.first)).stdout.removesuffix("\n")
+        job.show("The simulator has the Cargo profile `checked`, and is link-time optimised and profile-guided.")
     shutil.copy(built, SIM)
 
 

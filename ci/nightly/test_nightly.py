@@ -29,6 +29,7 @@ FAKES = {
         build) printf '{"executable":null}\\n{"executable":"%s"}\\n' "$PWD/${BUILT:-target/checked/sim}" ;;
         esac
         [ -n "$STORE_SEARCH_FIRST" ] || exit ${BUILD:-0}; echo "$STORE_OUTPUT"; exit ${STORE:-0}""",
+    "bin/rustc": 'echo "$PWD/toolchain/$2"',
     "bin/valgrind": "exit ${VALGRIND:-0}",
     "bench/counts.py": 'echo "counted ${1:-alone}"; [ $# = 0 ] || exit ${COMPARISON:-0}; exit ${COUNTS:-0}',
     "ci/mutants.sh": '[ -z "$BROKEN" ] || target/checked/sim sweep --seeds 900..901 --out "$5" >/dev/null; exit ${MUTANTS:-0}',
@@ -59,7 +60,8 @@ class NightlyTest(unittest.TestCase):
         self.root = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, self.root)
         shutil.copytree(ROOT / "ci/nightly", self.root / "ci/nightly")
-        for name in ("ci/nightly.sh", "ci/steps/cargo-output.sh", "ci/steps/commit-before.sh"):
+        steps = (f"ci/steps/{name}.sh" for name in ("cargo-output", "commit-before", "train"))
+        for name in ("ci/nightly.sh", "ci/simulator/build-trained.sh", *steps):
             self.write(name, (ROOT / name).read_text())
         for name, script in FAKES.items():
             self.write(name, f"#!/bin/sh\n{script}\n")
@@ -324,6 +326,44 @@ class NightlyTest(unittest.TestCase):
         self.write("elsewhere/triple/checked/sim", "new")
         self.assertEqual(self.start("build", BUILT="elsewhere/triple/checked/sim").returncode, 0)
         self.assertEqual((self.root / "runs/nightly/build/sim").read_text(), "new")
+
+    def prepare_training(self):
+        """Installs llvm-tools, and a Cargo whose executables contain their options and their profile."""
+        (self.root / "toolchain/target-libdir").mkdir(parents=True)
+        self.write("toolchain/bin/llvm-profdata", '#!/bin/sh\ncat "$4" >"$3"')
+        self.write(
+            "instrumented",
+            '#!/bin/sh\nmkdir -p "${LLVM_PROFILE_FILE%/*}"; echo "trained: $*" >>"$LLVM_PROFILE_FILE"; exit $TRAINING',
+        )
+        cargo = """#!/bin/sh
+            case $* in
+            *profile-generate*) echo "$*" >instrumented.options; export BUILT=instrumented ;;
+            *profile-use*) echo "$*" | cat - target/builds/instrumented/merged.profdata >trained; export BUILT=trained ;;
+            esac"""
+        self.write("bin/cargo", cargo + FAKES["bin/cargo"])
+
+    def test_long_run_builds_with_a_fresh_profile_even_if_a_training_seed_fails(self):
+        self.prepare_training()
+        self.start("--budget 20 --first 0 build")
+        output = self.start("--budget 20 --first 100 build report", TRAINING="1").stdout
+        self.assertIn("is link-time optimised and profile-guided", output)
+        options, *profile = (self.root / "runs/nightly/build/sim").read_text().splitlines()
+        for text in (options, (self.root / "instrumented.options").read_text()):
+            self.assertIn('--profile checked --config profile.checked.lto="fat"', text)
+        self.assertEqual([line.split(" --out")[0] for line in profile], ["trained: sweep --seeds 100..160"])
+        self.assertIn("exit code 134", self.start("--budget 20 build report", TRAINING="134").stdout)
+        self.assertFalse((self.root / "runs/nightly/build/sim").exists())
+
+    def test_page_says_why_the_build_is_not_profile_guided(self):
+        def expect_plain(reason, budget, **variables):
+            output = self.start(f"--budget {budget} build report", **variables).stdout
+            self.assertRegex(output, f"not profile-guided:\n.*{reason}")
+            self.assertIn("fake_sim.py", (self.root / "runs/nightly/build/sim").read_text())
+
+        expect_plain("llvm-tools", 20)
+        self.prepare_training()
+        expect_plain("does not repay", 19)
+        expect_plain("unset RUSTFLAGS", 20, RUSTFLAGS="--cfg madsim")
 
     def test_results_of_another_commit_are_rejected_but_their_failures_are_kept(self):
         old = self.commit("old")

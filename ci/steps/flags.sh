@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that rustc gets `--cfg madsim` and the flags of packaging/release.sh, although the user's Cargo
+# Checks that rustc gets `--cfg madsim` and the flags of profile-guided builds, although the user's Cargo
 # configuration has flags for the host. Cargo has several sources of flags, and silently uses only one.
 # Also checks that `cargo bench` runs only benchmarks, because libtest rejects criterion's options.
 # Compiles no Rust: a wrapper records each compilation, and fails it.
@@ -36,6 +36,7 @@ expect() {
 expect "--cfg madsim" cargo build --locked -p gamekeeper-world
 expect -Ctarget-feature=+crt-static packaging/release.sh build
 expect -Cprofile-generate env LLVM_PROFDATA=/bin/true packaging/release.sh train
+expect -Cprofile-generate env LLVM_PROFDATA=/bin/true ci/simulator/build-trained.sh
 
 # shellcheck disable=SC2016 # The backticks belong to a message of the Python program.
 cargo metadata --no-deps --format-version 1 | python3 -c '
