@@ -50,7 +50,8 @@ expect 2 results run_action merge MODE=merge
 for shard in 0 1; do
     expect 0 'runs       4:' run_action shard-$shard MODE=shard SHARD=$shard/2
     expect 0 artifact=sweep-shard-$shard cat "$work/shard-$shard/outputs"
-    cp -r "$work/shard-$shard/gamekeeper" "$work/merge"
+    mkdir -p "$work/merge/gamekeeper/sweep"
+    cp -r "$work/shard-$shard/gamekeeper-upload/." "$work/merge/gamekeeper/sweep"
     rm -r "$work/shard-$shard"
 done
 expect 1 ::error run_action merge MODE=merge

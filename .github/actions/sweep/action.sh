@@ -4,6 +4,7 @@ set -euo pipefail
 repository=$(realpath "$(dirname "$0")/../../..")
 sim_ci=$repository/exec/packaging/sim-ci
 out=$RUNNER_TEMP/gamekeeper/$NAME
+upload=$RUNNER_TEMP/gamekeeper-upload
 
 fail() {
   echo "::error::$*"
@@ -25,6 +26,18 @@ install_release() {
   export SIM=$RUNNER_TEMP/$package/bin/sim-exec
 }
 
+# Copies the output to the directory that action.yml uploads, without the resolved projects of Compose
+# files, which may hold passwords.
+stage_upload() {
+  local part
+  mkdir -p "$upload"
+  for part in results report; do
+    if [ -d "$out/$part" ]; then
+      (cd "$out" && tar -c --exclude compose.json "$part") | (cd "$upload" && tar -x)
+    fi
+  done
+}
+
 case $MODE in
   all | merge)
     [ "$SHARD" = 0/1 ] || fail "\`shard: $SHARD\` needs \`mode: shard\`"
@@ -34,6 +47,9 @@ case $MODE in
   *) fail "unknown mode \`$MODE\`: expected all, shard or merge" ;;
 esac
 [ -n "$SIM" ] || install_release
+# An earlier sweep of this job has uploaded its files already.
+rm -rf "$upload"
+trap stage_upload EXIT
 echo "artifact=$artifact" >> "$GITHUB_OUTPUT"
 
 if [ "$MODE" != merge ]; then

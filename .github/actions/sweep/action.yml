@@ -56,8 +56,6 @@ runs:
       if: always() && steps.run.outputs.artifact
       with:
         name: ${{ steps.run.outputs.artifact }}
-        # The resolved project of a Compose file may hold passwords.
-        path: |
-          ${{ runner.temp }}/gamekeeper/${{ inputs.name }}
-          !${{ runner.temp }}/gamekeeper/${{ inputs.name }}/**/compose.json
+        # A single path, because in a container job the runner translates only the start of an input.
+        path: ${{ runner.temp }}/gamekeeper-upload
         overwrite: true

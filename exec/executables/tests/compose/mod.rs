@@ -3,6 +3,7 @@
 //!
 //! Most servers here have no port and no health check, so the clients start 5 s after them.
 
+mod action;
 mod first_start;
 
 use super::images::{Case, configuration, programs};
