@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Packages gamekeeper-linearizability as for crates.io. Then tests and installs that package outside
-# the repository, where neither the workspace nor its `--cfg madsim` applies.
+# Packages gamekeeper-linearizability and gamekeeper-output as for crates.io. Then tests and installs
+# the former outside the repository, where neither the workspace nor its `--cfg madsim` applies.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
@@ -10,10 +10,15 @@ export CARGO_INCREMENTAL=0
 export CARGO_PROFILE_DEV_DEBUG=false
 
 cmp LICENSE harness/linearizability/LICENSE
-cargo package --quiet --locked --allow-dirty --no-verify -p gamekeeper-linearizability
+cmp LICENSE support/output/LICENSE
+cargo package --quiet --locked --allow-dirty --no-verify -p gamekeeper-output -p gamekeeper-linearizability
 cd "$work"
-tar -xzf target/package/*.crate
+for crate in target/package/*.crate; do tar -xzf "$crate"; done
+# The registry may not have this version of gamekeeper-output yet.
+mkdir .cargo
+echo "patch.crates-io.gamekeeper-output.path = '$(echo gamekeeper-output-*)'" >.cargo/config.toml
 cd gamekeeper-linearizability-*
+cargo update --quiet gamekeeper-output
 cargo install --quiet --locked --debug --path . --root "$work"
 "$work/bin/histcheck" --version
 cargo build --quiet --locked --no-default-features

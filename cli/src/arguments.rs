@@ -145,7 +145,7 @@ pub struct RecordArguments {
     /// from each of them.
     #[arg(long)]
     pub hosts: String,
-    /// Write the history to this file.
+    /// Write the history to this file, which must be missing or empty. It gets the mode 600.
     #[arg(long)]
     pub out: PathBuf,
     /// Run these workloads: any of mix, register, lock, sessions, watches, multi, acls.
@@ -181,7 +181,7 @@ pub struct ProxyArguments {
     /// option for each server.
     #[arg(long, required = true)]
     pub listen: Vec<String>,
-    /// Write the history to this file.
+    /// Write the history to this file, which must be missing or empty. It gets the mode 600.
     #[arg(long)]
     pub out: PathBuf,
     /// Record for this many seconds (default: until SIGINT or SIGTERM).

@@ -5,7 +5,7 @@
 //! rewritten in place as soon as an unrecorded write may have happened. After a write error nothing
 //! more is written, and the recording fails.
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use gamekeeper_checker::history::{Header, Record, World, Writer};
 use std::fmt;
 use std::fs::File;
@@ -94,32 +94,24 @@ pub struct HistoryFile {
 }
 
 impl HistoryFile {
-    /// Checks that a file can be written, before other work is done. An existing file is not
-    /// changed. If the file does not exist, the check creates it and then removes it.
+    /// Checks that [`HistoryFile::create`] would succeed, before other work is done.
     ///
     /// # Errors
     ///
-    /// The file cannot be written.
+    /// The file has data, or cannot be written.
     pub fn check_writable(path: &Path) -> anyhow::Result<()> {
-        let name = || path.display().to_string();
-        match File::create_new(path) {
-            Ok(_) => std::fs::remove_file(path).with_context(name),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                let opened = File::options().append(true).open(path);
-                opened.map(drop).with_context(name)
-            }
-            Err(error) => Err(error).with_context(name),
-        }
+        gamekeeper_output::check_unused(path).map_err(|error| unusable(path, &error))
     }
 
-    /// Creates or replaces a file.
+    /// Creates a file with the mode 600, because a history has the data of protected znodes.
     ///
     /// # Errors
     ///
-    /// The file cannot be written.
+    /// The file has data, or cannot be written.
     pub fn create(path: &Path, header: Header) -> anyhow::Result<HistoryFile> {
         let name = || path.display().to_string();
-        let file = File::create(path).with_context(name)?;
+        let file =
+            gamekeeper_output::create_private(path).map_err(|error| unusable(path, &error))?;
         let header_bytes = header_line(&header).with_context(name)?.len();
         let output = SharedOutput(Arc::new(Mutex::new(Output {
             file,
@@ -227,6 +219,10 @@ impl fmt::Debug for HistoryFile {
     }
 }
 
+fn unusable(path: &Path, error: &io::Error) -> anyhow::Error {
+    anyhow!("{}: {error}; choose another --out", path.display())
+}
+
 fn header_line(header: &Header) -> io::Result<Vec<u8>> {
     let mut line = Writer::new(Vec::new(), header)?.into_inner();
     assert_eq!(line.pop(), Some(b'\n'), "a header is one line");
@@ -255,12 +251,11 @@ mod tests {
         std::fs::write(&old, "kept").unwrap();
         HistoryFile::check_writable(&fresh).unwrap();
         assert!(!fresh.exists());
-        HistoryFile::check_writable(&old).unwrap();
-        assert_eq!(std::fs::read_to_string(&old).unwrap(), "kept");
-        for bad in [dir.path().join("none/a.jsonl"), dir.path().into()] {
-            let error = format!("{:#}", HistoryFile::check_writable(&bad).unwrap_err());
+        for bad in [old.as_path(), &dir.path().join("none/a.jsonl"), dir.path()] {
+            let error = format!("{:#}", HistoryFile::check_writable(bad).unwrap_err());
             assert!(error.starts_with(&*bad.to_string_lossy()), "{error}");
         }
+        assert_eq!(std::fs::read_to_string(&old).unwrap(), "kept");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use crate::diff::Difference;
 use crate::lanes::Lanes;
 use crate::read::read;
-use crate::rundir::{Error, RunDir, Verdict, seconds};
+use crate::rundir::{self, Error, RunDir, Verdict, seconds};
 use crate::summary::Summary;
 use crate::sweep::{SweepSummary, merge};
 use crate::system::Interpreter;
@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 pub struct RunArguments {
     /// The run directory, such as runs/seed-7, which a failing run or --out writes.
     pub dir: PathBuf,
-    /// Write an HTML page with a latency plot and a diagram of servers, clients and messages.
+    /// Write an HTML page with a latency plot and a diagram of servers, clients and messages. It
+    /// replaces only the page of a run.
     #[arg(long, visible_alias = "html", value_name = "FILE")]
     out: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.
@@ -111,7 +112,12 @@ impl RunArguments {
         let summary = Summary::of(&run, &lanes);
         if let Some(file) = &self.out {
             let page = html::page(&run, &lanes, &summary);
-            fs::write(file, page).map_err(|error| Error::output_file(file, error))?;
+            let inputs = rundir::paths(&self.dir);
+            gamekeeper_output::check(file, &inputs, "the page of a run", || {
+                html::is_run_page(file)
+            })
+            .and_then(|()| gamekeeper_output::write(file, page.as_bytes()))
+            .map_err(|error| Error::output_file(file, error))?;
         }
         // No single moment has missed an expectation.
         let verdict = &run.outcome.verdict;

@@ -10,6 +10,7 @@ use crate::read::Run;
 use crate::summary::Summary;
 use crate::system::Completion;
 use crate::timeline;
+use std::path::Path;
 use strum::VariantArray;
 
 const STYLE: &str = include_str!("../page/page.css");
@@ -53,6 +54,11 @@ Scroll or click a number in the verdict to zoom, and drag to pan. The up and dow
 pub(crate) fn head(title: &str, style: &str) -> String {
     let title = escape(title);
     format!("{HEAD}<title>{title}</title>\n<style>{STYLE}{style}</style>\n</head>\n<body>\n")
+}
+
+/// True if the file begins as every generated page of a run does.
+pub(crate) fn is_run_page(path: &Path) -> bool {
+    gamekeeper_output::starts_with(path, &format!("{HEAD}<title>seed "))
 }
 
 pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {

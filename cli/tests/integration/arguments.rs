@@ -1,5 +1,7 @@
 //! Tests the exit codes and error messages of the binary's command line.
 
+use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Output};
 
 fn zkcli(args: &[&str]) -> Output {
@@ -42,6 +44,24 @@ fn usage_errors_exit_with_2_and_print_one_line() {
     record(&["--service", "etcd"], "etcd");
     // An unwritable output file is reported before any server is contacted.
     record(&[], "/nowhere/h: ");
+}
+
+#[test]
+fn recording_is_private_and_is_never_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.jsonl");
+    let out = path.to_str().unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = server.local_addr().unwrap().to_string();
+    let route = format!("127.0.0.1:0={server}");
+    let proxy = ["proxy", "--listen", &route, "--seconds", "1", "--out", out];
+    assert_eq!(zkcli(&proxy).status.code(), Some(0));
+    assert_eq!(path.metadata().unwrap().mode() & 0o777, 0o600);
+    let recorded = std::fs::read(&path).unwrap();
+    fails_with(&proxy, "exists, and is not empty");
+    let record = ["record", "--hosts", &server, "--out", out];
+    fails_with(&record, "exists, and is not empty");
+    assert_eq!(std::fs::read(&path).unwrap(), recorded);
 }
 
 #[test]

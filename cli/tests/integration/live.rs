@@ -16,6 +16,7 @@ use gamekeeper_workload::WorkloadKind;
 use std::fs::File;
 use std::io::BufReader;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -112,6 +113,9 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
     );
 
     let [direct, behind, proxied] = ["direct", "behind", "proxy"].map(|name| read(&file(name)));
+    for name in ["direct", "proxy"] {
+        assert_eq!(file(name).metadata().unwrap().mode() & 0o777, 0o600);
+    }
     assert_eq!(proxied.header.world, World::Closed);
     assert_valid(&direct);
     assert_valid(&behind);

@@ -11,8 +11,7 @@ use gamekeeper_reports::rundir::{
 };
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -111,20 +110,14 @@ pub fn write<S: System>(
     run: &Run,
 ) -> Result<(), Error> {
     output::create_dir(dir).map_err(|error| Error::file(dir, error))?;
-    for name in [
-        VERSION_FILE,
-        EXPLANATION,
-        REDUCED,
-        REDUCED_TEXT,
-        INPUTS,
-        LISTINGS,
-        COMPOSE_PROJECT,
-    ] {
+    // A file may be a link to another, such as a recording, which a write would truncate.
+    for name in FILES {
         remove(&dir.join(name))?;
     }
     if let Some(project) = system.compose_project() {
         let path = dir.join(COMPOSE_PROJECT);
-        write_private(&path, &project).map_err(|error| Error::file(&path, error))?;
+        gamekeeper_output::write_private(&path, &project)
+            .map_err(|error| Error::file(&path, error))?;
     }
     if !run.inputs.is_empty() {
         let lines = run
@@ -238,13 +231,6 @@ pub fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBu
         }
     }
     Ok(written)
-}
-
-/// Creates a file that only its owner can read.
-fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut options = fs::OpenOptions::new();
-    options.write(true).create_new(true).mode(0o600);
-    options.open(path)?.write_all(bytes)
 }
 
 /// Removes a file if there is one.

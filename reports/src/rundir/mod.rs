@@ -84,6 +84,13 @@ pub const FILES: [&str; 13] = [
     COMPOSE_PROJECT,
 ];
 
+/// Returns the paths that a command may read if it is given the run directory or archive `run`.
+pub fn paths(run: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::from(FILES.map(|name| run.join(name)));
+    paths.push(run.into());
+    paths
+}
+
 /// Larger files are rejected.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
@@ -113,9 +120,9 @@ impl Error {
         Error::file(path, format!("{error}; expected a writable directory"))
     }
 
-    /// Describes a file that the user has chosen for output, and that cannot be written.
+    /// Describes a file that the user has chosen for output, and that cannot or must not be written.
     pub fn output_file(path: &Path, error: std::io::Error) -> Error {
-        Error::file(path, format!("{error}; expected a writable file"))
+        Error::file(path, format!("{error}; choose another --out"))
     }
 }
 

@@ -17,8 +17,7 @@ use crate::rundir::Error;
 use crate::summary::Summary;
 use crate::sweep::{Failure, SweepSummary};
 use crate::system::Interpreter;
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 const INDEX: &str = "index.html";
@@ -81,11 +80,9 @@ fn is_page_name(name: &str) -> bool {
 }
 
 fn is_generated(path: &Path) -> bool {
-    let mut start = [0; MARKER.len()];
     path.symlink_metadata()
         .is_ok_and(|metadata| metadata.is_file())
-        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok())
-        && start == MARKER.as_bytes()
+        && gamekeeper_output::starts_with(path, MARKER)
 }
 
 /// Removes the run pages of an earlier sweep, which may have had more failures.

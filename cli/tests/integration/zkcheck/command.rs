@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -232,6 +233,29 @@ fn usage_errors_are_one_line_with_a_hint() {
     let nowhere = directory.0.path().join("no").join("such").join("directory");
     let output = run(&["--reduce", nowhere.to_str().unwrap()], &[&bad]);
     assert_rejected("an unwritable output", &output, "directory");
+}
+
+#[test]
+fn reduced_history_is_private_and_replaces_only_another() {
+    let directory = TempDir::new();
+    let bad = directory.file("bad.jsonl", invalid());
+    let other = directory.file("other.jsonl", valid());
+    let [small, link] = ["small.jsonl", "link"].map(|name| directory.0.path().join(name));
+    let reduce = |to: &Path, from: &Path| run(&["--reduce", to.to_str().unwrap()], &[from]);
+    for _ in 0..2 {
+        assert_eq!(reduce(&small, &bad).status.code(), Some(1));
+        assert_eq!(small.metadata().unwrap().mode() & 0o777, 0o600);
+    }
+    fs::hard_link(&small, &link).unwrap();
+    assert_rejected("the input", &reduce(&bad, &bad), "is an input");
+    assert_rejected("a link to the input", &reduce(&link, &small), "is an input");
+    assert_rejected(
+        "a recording",
+        &reduce(&other, &bad),
+        "not a reduced history",
+    );
+    assert_eq!(fs::read_to_string(bad).unwrap(), invalid());
+    assert_eq!(fs::read_to_string(other).unwrap(), valid());
 }
 
 #[test]

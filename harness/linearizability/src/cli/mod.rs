@@ -5,6 +5,7 @@
 
 pub mod console;
 mod input;
+mod reduced;
 
 pub use input::Input;
 
@@ -13,7 +14,6 @@ use crate::reduce::Budget;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser};
 use serde_json::{Value, json};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -70,7 +70,8 @@ pub struct CommonArguments {
     /// Explain a violation, with a reduced history that fails in the same way.
     #[arg(long)]
     explain: bool,
-    /// Write the reduced history to this file. Implies --explain; one input only.
+    /// Write the reduced history to this file, with the mode 600. It replaces only another reduced
+    /// history. Implies --explain; one input only.
     #[arg(long, value_name = "OUT")]
     pub reduce: Option<PathBuf>,
     /// Check at most this many candidate histories during a reduction.
@@ -96,14 +97,15 @@ impl CommonArguments {
         let Some(file) = &self.reduce else {
             return Ok(());
         };
-        fs::write(file, history)
-            .map_err(|error| format!("cannot write {}: {error}", file.display()))
+        // A recording may have appeared there during the reduction.
+        reduced::check(file, &self.files)?;
+        reduced::write(file, history)
     }
 
     /// Checks each file, prints its outcome or error, and returns the worst status.
     ///
     /// # Errors
-    /// The list of files is invalid, or standard output cannot be written.
+    /// The list of files or the file of `--reduce` is invalid, or standard output cannot be written.
     pub fn check_files(
         &self,
         program: &str,
@@ -142,7 +144,10 @@ impl CommonArguments {
         if self.files.iter().filter(is_stdin).count() > 1 {
             return Err("standard input can be read only once; pass `-` at most once".into());
         }
-        Ok(())
+        match &self.reduce {
+            Some(file) => reduced::check(file, &self.files),
+            None => Ok(()),
+        }
     }
 }
 

@@ -239,6 +239,30 @@ fn violation_is_explained_and_reduced() {
     }
 }
 
+#[cfg(unix)]
+#[test]
+fn reduced_history_replaces_only_another() {
+    let counter = "{:process 0, :type :invoke, :f :increment}\n{:process 0, :type :ok, :f :increment, :value 1}\n";
+    for text in [block(README, "tsv invalid").to_string(), counter.repeat(2)] {
+        let bad = file("replace", &text);
+        let small = file("replace.small", "");
+        for line in [
+            r#""$0" --reduce "$1.small" "$1""#,
+            r#""$0" --reduce "$1.small" "$1""#,
+            r#""$0" "$1.small""#,
+            r#"! "$0" --reduce /dev/stdout "$1" | grep -c Reduced"#,
+        ] {
+            let output = shell(line, &bad);
+            assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        }
+        let output = shell(r#""$0" --reduce "$1" - < "$1""#, &small);
+        assert_rejected(&output, &["is an input"]);
+        let output = shell(r#"cat "$1" | "$0" --reduce "$1" -"#, &bad);
+        assert_rejected(&output, &["not a reduced history"]);
+        assert_eq!(fs::read_to_string(bad).unwrap(), text);
+    }
+}
+
 #[test]
 fn json_has_the_documented_keys() {
     let valid = block(README, "tsv valid");

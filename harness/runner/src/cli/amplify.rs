@@ -1,14 +1,12 @@
 //! The subcommand `amplify`.
 
-use super::{FailureArgs, IS_INPUT, RUNS, default_jobs, is_within, number_in, parse_budget, put};
+use super::{FailureArgs, RUNS, default_jobs, number_in, parse_budget, prepare_scenario_file, put};
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
 use crate::{System, build_info, sweep};
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use gamekeeper_reports::cli::print_error;
-use gamekeeper_reports::output;
-use gamekeeper_reports::rundir::commit_line;
-use std::fs;
+use gamekeeper_reports::rundir::{Error, commit_line};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,9 +40,7 @@ impl AmplifyArgs {
         let name = input.name.trim_start_matches("shrunk-");
         let default = Path::new(RUNS).join(format!("amplified-{name}.toml"));
         let out = self.out.as_ref().unwrap_or(&default);
-        let at_out = |error| anyhow!("{}: {error}; choose another --out", out.display());
-        self.failure.check_replaceable(system, out)?;
-        self.check_out(out).map_err(at_out)?;
+        prepare_scenario_file(system, out, self.failure.inputs())?;
 
         let interrupted =
             sweep::interruption_with_grace().context("cannot install signal handlers")?;
@@ -76,8 +72,8 @@ impl AmplifyArgs {
             let commit = build_info::commit();
             let header = format!("{HEADING} {origin}.\nSimulator at commit {commit}.\n{summary}");
             let comment = String::from_iter(header.lines().map(|line| format!("# {line}\n")));
-            written =
-                fs::write(out, comment + text).inspect(|()| outln!("written to {}", out.display()));
+            written = gamekeeper_output::write(out, (comment + text).as_bytes())
+                .inspect(|()| outln!("written to {}", out.display()));
         }
         outln!(
             "runs       {}, in {} s of CPU time",
@@ -86,24 +82,11 @@ impl AmplifyArgs {
         );
         outln!("{summary}");
         outln!("{}", commit_line(build_info::commit()));
-        written.map_err(at_out)?;
+        written.map_err(|error| Error::output_file(out, error))?;
         let is_better = amplified
             .found
             .is_some_and(|it| it.rate.exceeds(amplified.plain));
         Ok(if is_better { 0 } else { EXIT_NOT_BETTER })
-    }
-
-    /// Checks that `out` is writable and is not the input scenario, without changing or leaving a file.
-    fn check_out(&self, out: &Path) -> std::io::Result<()> {
-        output::create_parents(out)?;
-        if !out.exists() {
-            return fs::File::create_new(out).and_then(|_| fs::remove_file(out));
-        }
-        let scenario = self.failure.source.scenario.as_deref();
-        if scenario.is_some_and(|input| is_within(out, input)) {
-            return Err(std::io::Error::other(IS_INPUT));
-        }
-        fs::OpenOptions::new().append(true).open(out).map(drop)
     }
 }
 

@@ -22,7 +22,9 @@ use gamekeeper_reports::cli::{
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::{SHARDS_MAX, Seeds, recorded_start_time};
-use gamekeeper_reports::rundir::{Error, Outcome, RunDir, SCENARIO, Verdict, archive, commit_line};
+use gamekeeper_reports::rundir::{
+    self as files, Error, Outcome, RunDir, SCENARIO, Verdict, archive, commit_line,
+};
 use gamekeeper_reports::summary::Summary;
 use gamekeeper_reports::sweep::SweepSummary;
 use gamekeeper_reports::system::Interpreter;
@@ -75,7 +77,6 @@ pub const RUNS: &str = "runs";
 pub const TEST_NAME: &str = "cargo test";
 const EXIT_USAGE: u8 = 2;
 const LIMITS: &str = "--budget TIME, --minutes N or --stop-at-first";
-const IS_INPUT: &str = "this is an input of the command";
 
 const EXIT_CODES: &str =
     "Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.";
@@ -603,6 +604,12 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> any
     let scenario = args.source.resolve(system, &content)?;
     let file = args.source.file_name();
     if let Some(dir) = &args.out {
+        let inputs = [args.source.scenario.as_deref(), system.file()];
+        let inputs = Vec::from_iter(inputs.into_iter().flatten());
+        for path in files::paths(dir) {
+            gamekeeper_output::check_not_input(&path, &inputs)
+                .map_err(|error| Error::output_file(&path, error))?;
+        }
         rundir::check_writable(dir)?;
     }
     if args.verbose {
@@ -913,6 +920,7 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> anyhow::Result<(
     }
     let name = format!("shrunk-{}", input.name);
     let file = out.join(format!("{name}.toml"));
+    prepare_scenario_file(system, &file, files::paths(dir))?;
     let limit = Limit::runs(shrink::RUNS_MAX);
     shrink_to(system, &file, (out, &name), &input, limit)
 }
@@ -1030,28 +1038,12 @@ impl<T> FailingRun<T> {
 }
 
 impl FailureArgs {
-    /// Fails if writing a scenario to `out` would change the run, or destroy another kind of file.
-    fn check_replaceable(&self, system: &impl System, out: &Path) -> anyhow::Result<()> {
-        let reject = |why| Err(anyhow!("{}: {why}; choose another --out", out.display()));
-        if [self.dir.as_deref(), system.file()]
-            .into_iter()
-            .flatten()
-            .any(|input| is_within(out, input))
-        {
-            return reject(IS_INPUT);
+    /// Returns the files from which the command reads the failure.
+    fn inputs(&self) -> Vec<PathBuf> {
+        match &self.dir {
+            Some(dir) => files::paths(dir),
+            None => Vec::from_iter(self.source.scenario.clone()),
         }
-        if !out.metadata().is_ok_and(|it| it.is_file() && it.len() > 0) {
-            return Ok(());
-        }
-        // An earlier result may belong to another system, or to an older version of this one.
-        let is_result =
-            |text: String| shrink::origin_in(&text).is_some() || amplify::is_result(&text);
-        if fs::read_to_string(out).is_ok_and(is_result)
-            || read_scenario(system, out).is_ok_and(|it| it.resolve(system, None, None).is_ok())
-        {
-            return Ok(());
-        }
-        reject("this file exists, and is not a scenario")
     }
 
     fn load<S: System>(&self, system: &S) -> anyhow::Result<FailingRun<S::Settings>> {
@@ -1071,9 +1063,23 @@ impl FailureArgs {
     }
 }
 
-/// True if `path` exists, and is `other` or lies below it.
-fn is_within(path: &Path, other: &Path) -> bool {
-    matches!((path.canonicalize(), other.canonicalize()), (Ok(path), Ok(other)) if path.starts_with(&other))
+/// Creates the directories above `out`. Fails if a scenario cannot be written there, or would destroy
+/// the system file, one of `inputs`, or another kind of file.
+fn prepare_scenario_file(
+    system: &impl System,
+    out: &Path,
+    mut inputs: Vec<PathBuf>,
+) -> Result<(), Error> {
+    inputs.extend(system.file().map(PathBuf::from));
+    // An earlier result may belong to another system, or to an older version of this one.
+    let is_result = |text: String| shrink::origin_in(&text).is_some() || amplify::is_result(&text);
+    let is_scenario = || {
+        fs::read_to_string(out).is_ok_and(is_result)
+            || read_scenario(system, out).is_ok_and(|it| it.resolve(system, None, None).is_ok())
+    };
+    output::create_parents(out)
+        .and_then(|()| gamekeeper_output::check(out, &inputs, "a scenario", is_scenario))
+        .map_err(|error| Error::output_file(out, error))
 }
 
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> anyhow::Result<u8> {
@@ -1084,7 +1090,7 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> anyhow::Result<u8> {
         Some(path) => path.clone(),
         None => Path::new(RUNS).join(format!("{name}.toml")),
     };
-    args.failure.check_replaceable(system, &out)?;
+    prepare_scenario_file(system, &out, args.failure.inputs())?;
     let place = (Path::new(RUNS), &*name);
     let default_runs = args.budget.is_none().then_some(shrink::RUNS_MAX);
     let limit = Limit {
@@ -1114,18 +1120,13 @@ fn shrink_to<S: System>(
 ) -> anyhow::Result<()> {
     let origin = &input.origin;
     let named = |error| Error::output_file(out, error);
-    output::create_parents(out).map_err(named)?;
-    let keep = |text: &str| fs::write(out, text).map_err(named);
-    // Check that `out` is writable without truncating it, because it may be the file from which the
-    // scenario was read.
+    let keep = |text: &str| gamekeeper_output::write(out, text.as_bytes()).map_err(named);
     let is_new = !out.exists();
-    let mut options = fs::OpenOptions::new();
-    options.append(true).create(true).open(out).map_err(named)?;
     let shrunk = shrink_with_bar(system, &input.scenario, limit, |smaller| {
         // Save progress in case the process is interrupted. The final write reports any error.
         let _kept = keep(&shrink::to_file(smaller, origin));
     });
-    if shrunk.is_err() && is_new {
+    if shrunk.is_err() && is_new && out.exists() {
         fs::remove_file(out).map_err(named)?;
     }
     let shrunk = shrunk?;
