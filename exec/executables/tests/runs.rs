@@ -28,6 +28,7 @@ mod loading;
 mod machines;
 mod packs;
 mod plans;
+mod privacy;
 mod replies;
 mod requests;
 mod schedules;

@@ -132,9 +132,10 @@ enum Command {
     /// Write a run and every file that it has looked up to an archive, which replays elsewhere.
     ///
     /// Every command that takes a run directory accepts the archive, and then sees no file of the
-    /// host. The contents are listed, and may include secrets. Replaying an archive runs its
-    /// programs, and is no sandbox. Exit code: 0 whatever the verdict, and 2 if an input has changed
-    /// or a replay differs from the recorded run.
+    /// host. An input that only its owner may read needs --include. The contents are listed, and may
+    /// include secrets. Replaying an archive runs its programs, and is no sandbox. Exit code: 0
+    /// whatever the verdict, and 2 if an input has changed or is private, or a replay differs from
+    /// the recorded run.
     Pack {
         #[command(flatten)]
         options: Options,
@@ -158,8 +159,8 @@ enum Command {
     /// The report has a README, and a numbered state for each crash, exit or first disk error of a
     /// server, and for the end of the run. A state has the server's files, the calls that led to
     /// them, and the acknowledged operations. Unless the server runs from an image, a script starts
-    /// it on a copy of the files. Exit code: 0 whatever the verdict, and 2 if the replay differs
-    /// from the recorded run.
+    /// it on a copy of the files. An input that only its owner may read needs --include. Exit code: 0
+    /// whatever the verdict, and 2 if an input is private or the replay differs from the recorded run.
     Export {
         #[command(flatten)]
         options: Options,

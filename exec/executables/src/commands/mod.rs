@@ -8,5 +8,6 @@ pub mod explore;
 pub mod export;
 mod output;
 pub mod pack;
+mod private;
 pub mod run;
 pub mod system;

@@ -4,12 +4,13 @@
 
 use crate::commands::archive;
 use crate::commands::output::print;
+use crate::commands::private::Included;
 use crate::commands::system::Executables;
 use crate::spec::container::Images;
 use gamekeeper_linux::source::{Index, Metadata, Source};
 use gamekeeper_reports::output;
 use gamekeeper_reports::rundir::archive::{SUFFIX, is_archive};
-use gamekeeper_reports::rundir::{COMPOSE_PROJECT, RunDir, counted};
+use gamekeeper_reports::rundir::{self as files, COMPOSE_PROJECT, RunDir, counted};
 use gamekeeper_runner::rundir::{self, REVISION};
 use gamekeeper_runner::scenario::quoted;
 use gamekeeper_runner::{Keep, System};
@@ -26,7 +27,8 @@ pub struct PackArgs {
     /// Write the archive to this file (default: RUN.simpack).
     #[arg(long, alias = "to", value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Also pack this file or directory, although the run has not read it. Can be repeated.
+    /// Pack this file or whole directory, even if it is private or the run has not read it. Can be
+    /// repeated.
     #[arg(long, value_name = "PATH")]
     include: Vec<PathBuf>,
 }
@@ -36,9 +38,9 @@ impl PackArgs {
     ///
     /// # Errors
     ///
-    /// If an input has changed, or a replay differs. No archive is left then.
+    /// If an input has changed or is private, or a replay differs. No archive is left then.
     pub fn pack(&self, system: &Executables) -> Result<(), String> {
-        let to = self.destination()?;
+        let to = self.destination(system)?;
         let at_destination = |error: io::Error| format!("{}: {error}", to.display());
         output::create_parents(&to).map_err(at_destination)?;
         // The file has the mode 0600, and its suffix hides it from the machines.
@@ -46,8 +48,10 @@ impl PackArgs {
             .suffix(SUFFIX)
             .tempfile_in(to.parent().unwrap_or(&to));
         let file = file.map_err(at_destination)?;
-        let index = self.record(system)?;
         let spec = &system.spec;
+        let included = Included::resolve(spec.source(), &self.include)?;
+        let index = self.record(system, &included)?;
+        included.admit(spec, index.contents().map(|(path, _)| path))?;
         let run = RunDir::open(&self.run)?;
         archive::write(file.as_file(), &run, spec, &index).map_err(at_destination)?;
         replay(&Executables::open(file.path())?, file.path()).map_err(|why| {
@@ -68,7 +72,7 @@ impl PackArgs {
         ))
     }
 
-    fn destination(&self) -> Result<PathBuf, String> {
+    fn destination(&self, system: &Executables) -> Result<PathBuf, String> {
         let to = match (&self.out, self.run.file_name()) {
             (Some(to), _) => to.clone(),
             (None, Some(name)) => self
@@ -76,6 +80,11 @@ impl PackArgs {
                 .with_file_name(format!("{}{SUFFIX}", name.display())),
             (None, None) => return Err("specify the archive with --out FILE".into()),
         };
+        let mut inputs = files::paths(&self.run);
+        inputs.extend(system.file().map(PathBuf::from));
+        inputs.extend_from_slice(&self.include);
+        gamekeeper_output::check_not_input(&to, &inputs)
+            .map_err(|error| files::Error::output_file(&to, error))?;
         if to.exists() && !(is_archive(&to) && RunDir::open(&to).is_ok()) {
             return Err(format!(
                 "{} exists, and is not a packed run; remove it, or choose another --out",
@@ -86,7 +95,7 @@ impl PackArgs {
     }
 
     /// Replays the run, and returns all that it has learned about its source.
-    fn record(&self, system: &Executables) -> Result<Index, String> {
+    fn record(&self, system: &Executables, included: &Included) -> Result<Index, String> {
         let reject = |why: String| {
             format!(
                 "{}: {why}; restore the original files with their modification times, or record its scenario.toml again with --scenario",
@@ -98,10 +107,8 @@ impl PackArgs {
         }
         let index = Arc::new(Mutex::default());
         let source = Source::Recording(Box::new(system.spec.source().clone()), index.clone());
-        for path in &self.include {
-            let included = std::path::absolute(path).and_then(|path| source.canonicalize(&path));
-            included
-                .and_then(|path| include(&source, &path))
+        for path in included.paths() {
+            include(&source, path)
                 .map_err(|error| format!("--include {}: {error}", path.display()))?;
         }
         replay(&system.reopen_in(source)?, &self.run).map_err(reject)?;

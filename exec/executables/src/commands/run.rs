@@ -4,6 +4,7 @@ use crate::commands::system::Executables;
 use crate::spec::file::Test;
 use crate::spec::start_time::coming_midnight;
 use anyhow::anyhow;
+use gamekeeper_linux::inputs::hash_text;
 use gamekeeper_reports::output;
 use gamekeeper_reports::results::Seeds;
 use gamekeeper_runner::cli::{BatchArgs, parse_seeds, report_batch};
@@ -11,7 +12,6 @@ use gamekeeper_runner::scenario::quoted;
 use gamekeeper_runner::sweep::sweep;
 use nix::unistd::{AccessFlags, access};
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::num::NonZeroU32;
@@ -161,11 +161,14 @@ fn check_program(program: &str, search_path: &str) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns the name of the saved system file whose SHA-256 is `hash`.
+pub(super) fn file_name(hash: &str) -> String {
+    format!("test-{hash:.12}.toml")
+}
+
 /// Saves a system file under its hash, because the runs of earlier commands still need theirs.
 fn save(out: &Path, text: &str) -> io::Result<PathBuf> {
-    let hash = Sha256::digest(text);
-    let name = String::from_iter(hash[..6].iter().map(|byte| format!("{byte:02x}")));
-    let path = out.join(format!("test-{name}.toml"));
+    let path = out.join(file_name(&hash_text(text)));
     output::create_dir(out)?;
     if !fs::read(&path).is_ok_and(|saved| saved == text.as_bytes()) {
         // Another shard must not read a partial file.

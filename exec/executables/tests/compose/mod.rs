@@ -465,7 +465,8 @@ fn private_file_belongs_to_each_of_its_services_and_its_mode_is_an_input() {
     set_mode(0o600).unwrap();
     project.expect(RUN, 0, "valid");
     assert_eq!(project.output(), ["secret", "secret"]);
-    project.expect("pack run", 0, "verified");
+    project.expect("pack run", 2, "only their owner may read");
+    project.expect("pack run --include key", 0, "verified");
     set_mode(0o640).unwrap();
     project.expect("replay run.simpack", 0, "the fingerprint matches");
     project.expect("pack run", 2, "mode:key has changed");

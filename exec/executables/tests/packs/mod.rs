@@ -215,7 +215,9 @@ fn changed_input_is_not_packed() {
     let Some(case) = Case::record("pack-changed", "", "stat -c %a twin") else {
         return;
     };
-    case.expect("pack run --out system", 2, "is not a packed run");
+    case.expect("pack run --out system", 2, "is an input");
+    fs::write(case.path("notes"), "text").unwrap();
+    case.expect("pack run --out notes", 2, "is not a packed run");
     let twin = File::open(case.inputs.join("twin")).unwrap();
     twin.set_permissions(Permissions::from_mode(0o700)).unwrap();
     case.expect("pack run", 2, "the replay differs");

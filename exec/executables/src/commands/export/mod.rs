@@ -7,18 +7,21 @@ mod script;
 mod workload;
 
 use crate::commands::output::print;
+use crate::commands::private::Included;
 use crate::commands::system::Executables;
 use crate::run::directory::{at, clear, create_empty, remove};
 use crate::run::history::{self, JsonHistory};
 use crate::run::recorder::{Recorder, State};
 use crate::run::replay_options::ReplayOptions;
 use crate::run::scenario::Settings;
+use crate::spec::system::SystemSpec;
 use gamekeeper_linux::inputs::is_listing;
 use gamekeeper_reports::rundir::{commit_line, commit_of};
 use gamekeeper_reports::timeline::seconds;
 use gamekeeper_runner::rundir::{self, REVISION, Recorded};
 use gamekeeper_runner::{Keep, Run, System};
 use report::Report;
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -38,6 +41,10 @@ pub struct ExportArgs {
     /// Write the state of each server at this time, in seconds, instead of those after crashes.
     #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time)]
     at: Option<u64>,
+    /// Allow this private input, or those in this directory. DIR then gets the mode 700. Can be
+    /// repeated.
+    #[arg(long, value_name = "PATH")]
+    include: Vec<PathBuf>,
 }
 
 impl ExportArgs {
@@ -45,8 +52,8 @@ impl ExportArgs {
     ///
     /// # Errors
     ///
-    /// If the replay differs from the recording, the run lacks a requested state, or a file cannot
-    /// be written. No files are left then.
+    /// If an input is private, the replay differs from the recording, the run lacks a requested
+    /// state, or a file cannot be written. No files are left then.
     pub fn export(&self, system: &Executables) -> Result<(), String> {
         let recorded = rundir::read(system, &self.run)?;
         let end_ns = recorded.outcome.virtual_ns;
@@ -56,10 +63,11 @@ impl ExportArgs {
                 seconds(end_ns)
             ));
         }
+        let included = Included::resolve(system.spec.source(), &self.include)?;
         create_empty(&self.out)?;
         // The first error is the one to report.
         let states = self
-            .write(system, &recorded)
+            .write(system, &recorded, &included)
             .inspect_err(|_| _ = clear(&self.out))?;
         let step = if states.iter().all(has_script) {
             "run open.sh"
@@ -79,7 +87,10 @@ impl ExportArgs {
         &self,
         system: &Executables,
         recorded: &Recorded<Settings>,
+        included: &Included,
     ) -> Result<Vec<State>, String> {
+        // The replay already writes the servers' disks, which may have copies of the inputs.
+        self.admit(&system.spec, included, &rundir::recorded_inputs(&self.run))?;
         let recorder = Arc::new(Recorder::new(self.out.clone(), self.only.clone(), self.at));
         let options = ReplayOptions {
             recorder: Some(recorder.clone()),
@@ -87,6 +98,8 @@ impl ExportArgs {
         };
         let run = system.simulate_on_new_thread(&recorded.scenario, Keep::Everything, options)?;
         check_replay(system, &self.run, recorded, &run)?;
+        // A changed program may read other files, and still have the recorded fingerprint.
+        self.admit(&system.spec, included, &run.inputs)?;
         let states = recorder.finish()?;
         if self.at.is_some() && states.is_empty() {
             return Err("no server has started by that time; choose a later --at".into());
@@ -121,6 +134,20 @@ impl ExportArgs {
         let readme = report.readme(system, &recorded.scenario.settings, &run, &states);
         write(&self.out.join("README.md"), readme)?;
         Ok(states)
+    }
+
+    /// Fails if a private input is not included, and otherwise makes the export as private as they are.
+    fn admit(
+        &self,
+        spec: &SystemSpec,
+        included: &Included,
+        inputs: &BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let paths = inputs.keys().map(|name| spec.directory().join(name));
+        if included.admit(spec, paths)? > 0 {
+            fs::set_permissions(&self.out, Permissions::from_mode(0o700)).map_err(at(&self.out))?;
+        }
+        Ok(())
     }
 }
 
