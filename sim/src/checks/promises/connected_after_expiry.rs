@@ -2,10 +2,11 @@
 //! is committed.
 
 use super::client_view::ClientView;
+use super::session_sockets::{SessionSocket, SessionSockets};
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
-use crate::model::causes::Cause;
+use crate::model::causes::{Cause, CauseKind};
 use crate::model::client_history::ClientConnection;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
@@ -13,6 +14,7 @@ use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::seconds;
+use gamekeeper_runner::plan::Fault;
 use gamekeeper_workload::WorkloadKind;
 use std::ops::Range;
 
@@ -22,6 +24,7 @@ const READ_PAUSE_MS_MAX: u64 = 100;
 #[derive(Default)]
 struct ConnectedAfterExpiry {
     backlogs: Vec<PausedBacklog>,
+    sockets: SessionSockets,
 }
 
 /// Frames that a server had released, but its socket had not accepted yet, when the server was paused.
@@ -35,7 +38,17 @@ struct PausedBacklog {
 inventory::submit!(Registration::new::<ConnectedAfterExpiry>(
     &[Invariant::ConnectedAfterExpiry],
     Lifetime::Run,
-    &[FactKind::Paused, FactKind::History]
+    &[
+        FactKind::Started,
+        FactKind::Paused,
+        FactKind::ReachedCrashPoint,
+        FactKind::Killed,
+        FactKind::Response,
+        FactKind::SocketWritten,
+        FactKind::ReaderClosed,
+        FactKind::WriterClosed,
+        FactKind::History
+    ]
 ));
 
 impl Check for ConnectedAfterExpiry {
@@ -44,8 +57,13 @@ impl Check for ConnectedAfterExpiry {
             self.record_pause(seen, model, is_paused);
         } else if let Some(run) = &ClientView::of(seen, model) {
             for connection in &run.connections.all {
-                check_notice(run, connection, &self.backlogs, findings);
+                check_notice(run, connection, &self.backlogs, &self.sockets, findings);
             }
+            for socket in &self.sockets.all {
+                check_late_write(run, socket, model, findings);
+            }
+        } else {
+            self.sockets.apply(seen, model);
         }
     }
 }
@@ -83,6 +101,7 @@ fn check_notice(
     run: &ClientView<'_>,
     connection: &ClientConnection,
     backlogs: &[PausedBacklog],
+    sockets: &SessionSockets,
     findings: &mut Findings,
 ) {
     let Some(expired_ns) = run.expired_ns(connection) else {
@@ -91,8 +110,15 @@ fn check_notice(
     let received_ns = run.history.records[connection.last_frame].time;
     let transit_ns = transit_ms_max(run) * NS_PER_MS;
     let trusted_ns = received_ns + connection.timeout_ms * 2 / 3 * NS_PER_MS;
+    // A partition keeps frames in the server's kernel, which must not send them once the server has
+    // released the socket. Jitter delays frames that have left.
+    let is_after_release = sockets
+        .released_ns(connection, run.began_ns(connection))
+        .is_some_and(|released_ns| released_ns + transit_ns < received_ns);
     let may_have_delayed = |cause: &Cause| {
+        let is_jitter = matches!(cause.kind, CauseKind::Fault(Fault::LatencySpike { .. }));
         cause.delays_clients_of(connection.server)
+            && (is_jitter || !is_after_release)
             && cause.start_ns <= received_ns
             && received_ns <= cause.end_ns + transit_ns
     };
@@ -119,6 +145,42 @@ fn check_notice(
         exemptions,
         trusted_ns <= expired_ns + transit_ns,
         || run.records(what(), connection, expired_ns, "its expiry is committed"),
+    );
+}
+
+/// Judges what a server has written after its close by the time of the write, so no delay excuses it.
+/// That covers the slow clients too, which are not in the history.
+fn check_late_write(
+    run: &ClientView<'_>,
+    socket: &SessionSocket,
+    model: &ClusterModel,
+    findings: &mut Findings,
+) {
+    let (Some(write), Some(expired_ns)) = (
+        socket.late_write,
+        model.sessions().expired_ns(socket.session),
+    ) else {
+        return;
+    };
+    let trusted_ms = if socket.is_denied {
+        0
+    } else {
+        socket.timeout_ms * 2 / 3
+    };
+    let trusted_ns = write.at_ns + trusted_ms * NS_PER_MS;
+    findings.require_unless(
+        Invariant::ConnectedAfterExpiry,
+        run.rollback,
+        trusted_ns <= expired_ns,
+        || {
+            write.cite(format!(
+                "writes to a connection that it has closed, which lets the client of session \
+                 {:#x} consider itself connected until {}, but the session expired at {}",
+                socket.session.0,
+                seconds(trusted_ns),
+                seconds(expired_ns)
+            ))
+        },
     );
 }
 
@@ -192,5 +254,32 @@ mod tests {
         };
         until(100).assert_exempt(Invariant::ConnectedAfterExpiry, Exemption::DelayedFrame);
         until(99).assert_violates(Invariant::ConnectedAfterExpiry);
+    }
+
+    #[test]
+    fn a_partition_excuses_no_frame_of_a_socket_that_the_server_has_released() {
+        let released = |at_s| {
+            let faults = [partition_clients(Direction::Both, 90..100)];
+            Episode::new(Invariant::ConnectedAfterExpiry, &faults)
+                .close(89, 89, at_s)
+                .respond(100)
+                .expire(119)
+                .end()
+        };
+        released(100).assert_exempt(Invariant::ConnectedAfterExpiry, Exemption::DelayedFrame);
+        released(99).assert_violates(Invariant::ConnectedAfterExpiry);
+    }
+
+    #[test]
+    fn no_delay_excuses_what_a_server_writes_after_its_close() {
+        let written = |at_s| {
+            let faults = [partition_clients(Direction::Both, 90..110)];
+            Episode::new(Invariant::ConnectedAfterExpiry, &faults)
+                .close(95, at_s, 101)
+                .expire(119)
+                .end()
+        };
+        written(99).assert_holds(Invariant::ConnectedAfterExpiry);
+        written(100).assert_violates(Invariant::ConnectedAfterExpiry);
     }
 }

@@ -12,6 +12,7 @@ mod connected_after_expiry;
 mod connection_kept;
 mod latency;
 mod session_kept;
+mod session_sockets;
 mod succession;
 #[cfg(test)]
 mod testing;

@@ -2,11 +2,12 @@
 
 use crate::checks::invariant::Invariant;
 use crate::checks::testing::{SESSION, Script, reply, z};
-use crate::model::observation::Fact;
+use crate::model::observation::{Fact, SocketId};
 use crate::scenario::{Kind, Scenario};
 use crate::setup::config::client_ip;
 use gamekeeper_checker::history::{Body, History, Op, Record, Reply, SessionEvent};
 use gamekeeper_core::proto::{ErrorCode, Request};
+use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 pub use gamekeeper_runner::nemesis::Injected;
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, Target};
@@ -116,6 +117,25 @@ impl Episode {
         self.script.report_of(1, Fact::Paused(true));
         self.advance_to(during_s.end);
         self.script.report_of(1, Fact::Paused(false));
+        self
+    }
+
+    /// Lets the server end the client's connection, write to its socket, and release that socket.
+    pub fn close(mut self, closed_s: u64, written_s: u64, released_s: u64) -> Episode {
+        let conn = self.script.connect(1, SESSION, TIMEOUT_MS as i32);
+        let socket = SocketId(conn.0);
+        self.advance_to(closed_s);
+        self.script.step(1, Input::ClientClosed { conn }, &[]);
+        self.advance_to(written_s);
+        let written = Fact::SocketWritten {
+            socket,
+            offered: 1,
+            accepted: &[0],
+        };
+        self.script.report_of(1, written);
+        self.advance_to(released_s);
+        self.script.report_of(1, Fact::WriterClosed(socket));
+        self.script.report_of(1, Fact::ReaderClosed(socket));
         self
     }
 
