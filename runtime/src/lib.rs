@@ -86,6 +86,10 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.connect(addr)
     }
 
+    /// Drops the read half, and makes the connection end with a reset as soon as the write half is
+    /// dropped too. Written bytes that have not left this host by then are never sent.
+    fn reset(read: Self::Read);
+
     /// The subject of the peer's certificate, in RFC 2253 form. Available after the first read from
     /// the connection.
     fn subject(connection: &Self::Write) -> Option<&str> {

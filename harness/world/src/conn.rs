@@ -1,8 +1,8 @@
 //! All connections and listeners of a simulation.
 //!
 //! A connection has two sides and two pipes. A side ends when its process closes it or dies. The
-//! peer detects this only by reading the end of the stream, or by receiving a reset after it has
-//! sent data. Partitions are not reported to either side.
+//! peer detects this only by reading the end of the stream, or by receiving a reset, which the process
+//! has requested or the peer's data has provoked. Partitions are not reported to either side.
 //!
 //! A reference identifies a connection by slot and serial number, so it never refers to a later
 //! connection in the same slot. Only the current process of a host can use its connections. A
@@ -49,6 +49,8 @@ pub(super) struct Side {
     pid: u64,
     has_read: bool,
     has_write: bool,
+    /// The close of this side resets the connection.
+    must_reset: bool,
     pub(super) state: SideState,
     /// The time at which this side detects that the connection is broken.
     pub(super) broken_ns: u64,
@@ -63,6 +65,7 @@ impl Side {
             pid,
             has_read: true,
             has_write: true,
+            must_reset: false,
             state: SideState::Open,
             broken_ns: NEVER,
             reset_pending: false,
@@ -300,6 +303,12 @@ impl Net {
         }
     }
 
+    pub(super) fn reset_on_close(&mut self, me: ConnRef) {
+        if let Some(Usable { conn, .. }) = self.usable(me) {
+            conn.sides[me.side].must_reset = true;
+        }
+    }
+
     pub(super) fn drop_half(&mut self, env: &mut Env<'_>, me: ConnRef, half: Half) {
         let Some(Usable { conn, routes, .. }) = self.usable(me) else {
             return;
@@ -322,6 +331,9 @@ impl Net {
             let numbers = [conn.serial, me.side as u64, 0];
             env.trace
                 .numbers(env.now_ns, host.0, TraceKind::Close, numbers);
+            if conn.sides[me.side].must_reset {
+                conn.reset(env, routes, me.side);
+            }
             if conn.pipes[1 - me.side].holds_bytes() {
                 conn.schedule_reset(env, routes, 1 - me.side);
             }
@@ -471,6 +483,21 @@ impl Conn {
             pipe.retransmission.record_loss(env.now_ns);
         }
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
+    }
+
+    /// Discards what `side` has not transmitted, and sends one reset. A blocked route or a broken
+    /// connection loses that reset, so the peer learns nothing until it sends data.
+    fn reset(&mut self, env: &mut Env<'_>, routes: &Routes, side: usize) {
+        let here = self.sides[side].host;
+        let there = self.sides[1 - side].host;
+        let pipe = &mut self.pipes[side];
+        let latency_ns = routes.latency(here, there, pipe.key.and(purpose::FIN));
+        let arrival_ns = latency_ns.map(|latency_ns| env.now_ns + latency_ns);
+        let is_broken = pipe.is_severed();
+        let last_due_ns = pipe.abandon(env.now_ns, arrival_ns);
+        if !is_broken && let Some(arrival_ns) = arrival_ns {
+            self.breaks_at(env, 1 - side, arrival_ns.max(last_due_ns));
+        }
     }
 
     /// Schedules a reset for `side` a round trip after its next transmission. The reset never

@@ -60,6 +60,8 @@ pub(super) struct Pipe {
     shut: bool,
     /// Data written from now on is lost.
     severed: bool,
+    /// The writer has reset the connection, and retransmits nothing.
+    is_abandoned: bool,
     ended: bool,
     pub(super) reader: Waiter,
     pub(super) writer: Waiter,
@@ -81,6 +83,7 @@ impl Pipe {
             chunks: 0,
             shut: false,
             severed: false,
+            is_abandoned: false,
             ended: false,
             reader: Waiter::default(),
             writer: Waiter::default(),
@@ -245,6 +248,29 @@ impl Pipe {
             }
             delivery.due_ns = NEVER;
         }
+        if self.is_abandoned {
+            self.drop_after(now_ns);
+        }
+    }
+
+    /// Drops the data that has not left its writer, whose reset would arrive at `reset_ns`. Returns
+    /// the time by which the rest has arrived.
+    pub(super) fn abandon(&mut self, now_ns: u64, reset_ns: Option<u64>) -> u64 {
+        let last_due_ns = match reset_ns {
+            None => now_ns,
+            Some(_) if self.pending_retransmission_ns(now_ns).is_some() => now_ns,
+            Some(reset_ns) if self.bytes_per_s.is_some() => reset_ns,
+            Some(_) => self.last_due_ns.max(now_ns),
+        };
+        self.is_abandoned = true;
+        self.drop_after(last_due_ns);
+        last_due_ns
+    }
+
+    fn drop_after(&mut self, at_ns: u64) {
+        self.severed = true;
+        self.bytes.truncate(self.arrived(at_ns));
+        self.deliveries.retain(|delivery| delivery.due_ns <= at_ns);
     }
 
     /// Releases held data after the route is unblocked. Chunks leave with the next retransmission if
@@ -362,6 +388,28 @@ mod tests {
         );
         assert_eq!(take(&mut pipe, 9).0, ReadResult::Nothing(NEVER));
         assert_eq!(pipe.free_capacity(), 1);
+    }
+
+    #[test]
+    fn a_reset_drops_what_has_not_left_and_what_a_partition_then_loses() {
+        let abandoned = || {
+            let mut pipe = pipe(100);
+            pipe.push(b"arrived", 0, Some(10));
+            pipe.push(b" in flight", 15, Some(10));
+            assert_eq!(pipe.abandon(20, Some(30)), 25);
+            pipe
+        };
+        assert_eq!(take(&mut abandoned(), 25).1, b"arrived in flight");
+        let mut partitioned = abandoned();
+        partitioned.hold(21);
+        assert_eq!(partitioned.unread(), b"arrived".len());
+
+        const MS: u64 = 1_000_000;
+        let mut thin = pipe(1_000);
+        thin.bytes_per_s = NonZeroU64::new(1_000);
+        thin.push(&[0; 500], 0, Some(0));
+        thin.abandon(100 * MS, Some(100 * MS));
+        assert_eq!(thin.unread(), 100);
     }
 
     #[test]

@@ -151,6 +151,10 @@ impl Runtime for SimRuntime {
         stream::connect(&self.process, addr).await
     }
 
+    fn reset(read: SimRead) {
+        read.reset();
+    }
+
     /// Opens a directory. A simulated host has one disk, so a separate log directory is ignored.
     fn disk(&self, dir: &str, _log_dir: Option<&str>) -> io::Result<SimDisk> {
         let host = self.process.host;

@@ -45,6 +45,13 @@ fn halves(process: &Process, conn: ConnRef) -> (SimRead, SimWrite) {
     (read, SimWrite { process, conn })
 }
 
+impl SimRead {
+    pub(super) fn reset(self) {
+        let conn = self.conn;
+        self.process.act(|state, _| state.net.reset_on_close(conn));
+    }
+}
+
 impl AsyncRead for SimRead {
     fn poll_read(
         self: Pin<&mut Self>,

@@ -21,6 +21,7 @@ pub async fn all<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
     pending_read_sees_eof_after_a_close(listener, dialler, addr).await;
     write_fails_after_a_close(listener, dialler, addr).await;
     unread_bytes_apply_backpressure(listener, dialler, addr).await;
+    reset_fails_the_next_write_of_the_peer(listener, dialler, addr).await;
     connect_without_a_listener_fails(listener, dialler, addr).await;
     address_is_bound_only_once(listener, addr).await;
 }
@@ -138,6 +139,19 @@ pub async fn write_fails_after_a_close<R: Runtime>(listener: &R, dialler: &R, ad
     while out.write_all(b"anybody there?").await.is_ok() {
         dialler.sleep_until(dialler.now().mono.plus_ms(1)).await;
     }
+}
+
+/// After a mere close, the peer's first write succeeds, because only that write provokes a reset.
+pub async fn reset_fails_the_next_write_of_the_peer<R: Runtime>(
+    listener: &R,
+    dialler: &R,
+    addr: SocketAddr,
+) {
+    let ((read, write), (_back, mut out)) = pair(listener, dialler, addr).await;
+    R::reset(read);
+    drop(write);
+    dialler.sleep_until(dialler.now().mono.plus_ms(300)).await;
+    out.write_all(b"ping").await.expect_err("has been reset");
 }
 
 /// When the reader does not read, the writer must wait. When it reads again, everything arrives.

@@ -34,6 +34,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -266,6 +267,13 @@ impl Runtime for TokioRuntime {
         self.establish(stream, addr, cap).await
     }
 
+    fn reset(read: TokioRead) {
+        match read {
+            TokioRead::Plain(read) => reset_on_close(read.as_ref()),
+            TokioRead::Tls(_read, must_reset) => must_reset.store(true, Ordering::Relaxed),
+        }
+    }
+
     fn subject(connection: &TokioWrite) -> Option<&str> {
         match connection {
             TokioWrite::Plain(..) => None,
@@ -322,6 +330,12 @@ fn limit_unsent(stream: &TcpStream, bytes: u32) {
     let _unsupported = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
 }
 
+/// Makes the close of this socket discard what the kernel holds, and send a reset.
+fn reset_on_close(stream: &TcpStream) {
+    // Some systems reject the option for a connection that has already ended.
+    let _ended = stream.set_zero_linger();
+}
+
 fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     let (read, write) = stream.into_split();
     (TokioRead::Plain(read), TokioWrite::Plain(write, cap))
@@ -330,13 +344,18 @@ fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
 fn tls_halves(mut connection: Connection, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     connection.cap = cap;
     let identity = Arc::clone(&connection.identity);
+    let must_reset = Arc::clone(&connection.must_reset);
     let (read, write) = split(connection);
-    (TokioRead::Tls(read), TokioWrite::Tls(write, identity))
+    (
+        TokioRead::Tls(read, must_reset),
+        TokioWrite::Tls(write, identity),
+    )
 }
 
 pub enum TokioRead {
     Plain(OwnedReadHalf),
-    Tls(ReadHalf<Connection>),
+    /// The read half, and the flag with which it requests a reset.
+    Tls(ReadHalf<Connection>, Arc<AtomicBool>),
 }
 
 impl AsyncRead for TokioRead {
@@ -347,7 +366,7 @@ impl AsyncRead for TokioRead {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             TokioRead::Plain(read) => Pin::new(read).poll_read(cx, buf),
-            TokioRead::Tls(read) => Pin::new(read).poll_read(cx, buf),
+            TokioRead::Tls(read, _) => Pin::new(read).poll_read(cx, buf),
         }
     }
 }

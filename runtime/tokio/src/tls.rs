@@ -23,6 +23,7 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::{fs, io};
@@ -497,6 +498,21 @@ pub struct Connection {
     /// wakes this task afterwards.
     writer: Option<Waker>,
     pub(crate) cap: BackoffCap,
+    /// Whether dropping the connection resets it. Its halves cannot reach the socket.
+    pub(crate) must_reset: Arc<AtomicBool>,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let stream = match &self.state {
+            State::Tls(stream) => stream.get_ref().0.get_ref(),
+            State::Plain(stream) => stream,
+            State::Accepted(_) | State::Handshake(_) | State::Failed => return,
+        };
+        if self.must_reset.load(Ordering::Relaxed) {
+            crate::reset_on_close(stream);
+        }
+    }
 }
 
 enum State {
@@ -551,6 +567,7 @@ impl Connection {
             identity: Arc::default(),
             writer: None,
             cap: BackoffCap::default(),
+            must_reset: Arc::default(),
         }
     }
 

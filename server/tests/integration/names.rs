@@ -52,6 +52,10 @@ impl Runtime for ScriptedNames {
         self.inner.connect(addr).await
     }
 
+    fn reset(read: Self::Read) {
+        TokioRuntime::reset(read);
+    }
+
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk> {
         self.inner.disk(dir, log_dir)
     }

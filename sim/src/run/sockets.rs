@@ -42,9 +42,13 @@ pub struct MeteredListener {
 
 pub struct MeteredRead {
     inner: SimRead,
-    socket: SocketId,
     /// `None` for a connection to another server, whose reads no check needs.
-    stream: Option<ProcessStream>,
+    meter: Option<ReadMeter>,
+}
+
+struct ReadMeter {
+    socket: SocketId,
+    stream: ProcessStream,
 }
 
 pub struct MeteredWrite {
@@ -72,8 +76,10 @@ impl Meter {
         self.stream.report(Fact::SocketOpened { socket, client });
         let read = MeteredRead {
             inner: read,
-            socket,
-            stream: client.map(|_| self.stream.clone()),
+            meter: client.map(|_| ReadMeter {
+                socket,
+                stream: self.stream.clone(),
+            }),
         };
         let write = MeteredWrite {
             inner: write,
@@ -123,6 +129,10 @@ impl Runtime for MeteredRuntime {
         Ok(self.meter.attach(read, write, None))
     }
 
+    fn reset(read: MeteredRead) {
+        SimRuntime::reset(read.inner);
+    }
+
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk> {
         self.inner.disk(dir, log_dir)
     }
@@ -153,9 +163,9 @@ impl AsyncRead for MeteredRead {
         let start = into.filled().len();
         let space = into.remaining();
         let polled = Pin::new(&mut self.inner).poll_read(cx, into);
-        if let Some(stream) = &self.stream {
-            stream.report(Fact::SocketRead {
-                socket: self.socket,
+        if let Some(meter) = &self.meter {
+            meter.stream.report(Fact::SocketRead {
+                socket: meter.socket,
                 space,
                 data: &into.filled()[start..],
             });
@@ -164,11 +174,9 @@ impl AsyncRead for MeteredRead {
     }
 }
 
-impl Drop for MeteredRead {
+impl Drop for ReadMeter {
     fn drop(&mut self) {
-        if let Some(stream) = &self.stream {
-            stream.report(Fact::ReaderClosed(self.socket));
-        }
+        self.stream.report(Fact::ReaderClosed(self.socket));
     }
 }
 
