@@ -38,8 +38,9 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
             }
         };
         let slots = Arc::new([connection, socket.clone()]);
-        let client = shared.create_client(conn, addr, write, Some(slots));
+        let mut client = shared.create_client(conn, addr, write, Some(slots));
         let inbound = client.share_inbound();
+        let flushed = client.watch_flush();
         if shared
             .events
             .send(ClientEvent::Opened(client))
@@ -48,7 +49,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<clients::Shared<R>>, mut por
         {
             return;
         }
-        let reader = read_client(shared.clone(), conn, read, inbound, socket);
+        let reader = read_client(shared.clone(), conn, read, inbound, flushed, socket);
         shared.runtime.spawn("client", reader);
     }
 }

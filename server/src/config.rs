@@ -53,11 +53,11 @@ pub struct HostConfig {
     pub lookup_ms_max: u64,
     /// Timeout for a peer's hello and authentication, ms.
     pub hello_ms_max: u64,
-    /// Linger timeout, ms: a closed connection with unsent bytes is dropped once the other side has
-    /// read nothing for this long.
+    /// Linger timeout, ms: a closed link or a four-letter command with unsent bytes is dropped once
+    /// the other side has read nothing for this long.
     pub linger_ms_max: u64,
-    /// How long the server waits, after closing a client connection, for the client to close its
-    /// side, in ms.
+    /// How long a client has, after the server has closed its connection, to read the remaining
+    /// output and close its side, in ms. The session's lease can shorten this time.
     pub half_closed_ms_max: u64,
 }
 
@@ -93,7 +93,7 @@ impl HostConfig {
             lookup_ms_max: 15_000,
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
-            half_closed_ms_max: 2_000,
+            half_closed_ms_max: 1_000,
         }
     }
 }

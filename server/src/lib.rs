@@ -18,7 +18,7 @@
 //! | [`monitor`] | observes events and outputs; can crash the server between two outputs |
 //! | [`wire`] | framing, for clients and between servers |
 //! | [`log`] | log messages for the operator |
-//! | `outbound`, `lingering` | the output of open and of closed connections |
+//! | `outbound`, `lingering` | the output of open connections, and of closed links and four-letter commands |
 //! | `clients` | client connections: their input, their queues and the memory policy |
 //! | [`peers`] | links between servers |
 //! | `port`, `accept` | listeners that follow reconfigurations |

@@ -1,4 +1,5 @@
-//! Closed connections that still have output to send: buffered bytes, or the rest of a [`Report`].
+//! Closed links and four-letter commands that still have output to send: buffered bytes, or the rest
+//! of a [`Report`].
 //!
 //! A connection is dropped when its output is sent, or when the other side has read nothing for the
 //! linger timeout. A report (the response to a four-letter command) is produced in chunks, and at

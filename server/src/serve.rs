@@ -134,8 +134,10 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     };
     let result = run.await;
     drop(peers);
-    drop(driver);
+    // The links end first, so that no slow client delays the failover.
+    let closing = driver.into_closing();
     drop(clients);
+    closing.drain(&runtime).await;
     let none: Option<Infallible> = ended.recv().await;
     assert!(none.is_none(), "nothing is sent on this channel");
     result

@@ -2,6 +2,7 @@
 //!
 //! The methods that change a client only record facts. [`Client::next_change`] derives what follows.
 
+use super::closing::{FlushReceiver, FlushSender};
 use super::inbound::{Arrival, Inbound, Intake, Mode, lock};
 use super::policy::{
     self, FrameSize, Holder, Need, OutputPace, READ_BYTES_MIN, SpillLimit, Thresholds,
@@ -16,7 +17,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// Whether the state machine accepts the client's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +76,8 @@ pub(crate) struct Client<W> {
     pub(super) overflow_permit: Option<OwnedSemaphorePermit>,
     inbound: Arc<Mutex<Inbound>>,
     pub(crate) buffer: WriteBuffer<W>,
+    /// `None` for a command without a connection slot, which has no reader task.
+    pub(crate) flushed: Option<FlushSender>,
     last_write: LastWrite,
     pub(super) output_pace: OutputPace,
     /// What the client has read while its requests were blocked, since that was last reported.
@@ -114,6 +117,7 @@ impl<W: AsyncWrite + Unpin> Client<W> {
             account,
             limits,
             overflow_permit: None,
+            flushed: None,
             last_write: LastWrite::Accepted,
             output_pace: OutputPace::default(),
             read_bytes: 0,
@@ -134,6 +138,13 @@ impl<W: AsyncWrite + Unpin> Client<W> {
     /// The reader's reference to the input.
     pub(crate) fn share_inbound(&self) -> Weak<Mutex<Inbound>> {
         Arc::downgrade(&self.inbound)
+    }
+
+    /// The reader's end of [`Client::flushed`].
+    pub(crate) fn watch_flush(&mut self) -> FlushReceiver {
+        let (sender, receiver) = oneshot::channel();
+        self.flushed = Some(sender);
+        receiver
     }
 
     /// The first thing that remains to be done for this client, or `None` if it is settled.

@@ -7,12 +7,14 @@
 //! | [`policy`] | the thresholds, who gets memory, and who is evicted |
 //! | [`memory_queue`] | the clients that wait for memory |
 //! | [`reader`], [`shared`] | the task that moves bytes, and its events for the driver |
+//! | [`closing`] | the last output of a closed connection, and its reset |
 //! | [`slots`], [`overflow`] | limits on connections, and monitoring commands beyond them |
 //!
 //! Every change to a client marks it as unsettled. [`Clients::settle`] then derives the rest: whether the
 //! client may spill, which queue it belongs in, whether its socket is full, and whether it has ended.
 
 mod client;
+mod closing;
 mod inbound;
 mod memory_queue;
 pub(crate) mod overflow;
@@ -22,6 +24,7 @@ mod shared;
 pub(crate) mod slots;
 
 pub(crate) use client::Client;
+pub(crate) use closing::Closing;
 pub(crate) use policy::{Eviction, Need, Thresholds};
 pub(crate) use shared::{ClientEvent, Shared};
 

@@ -1,16 +1,17 @@
 //! The task that moves bytes from a client's socket into its [`Inbound`]. It is a task of its own,
 //! because the runtime's cooperative budget bounds the cost of TLS records, and the driver has none.
 
+use super::closing::{FlushReceiver, release_socket};
 use super::inbound::{Inbound, Mode, lock};
 use super::shared::{ClientEvent, Shared};
 use crate::outbound::Slot;
 use gamekeeper_core::base::{ConnId, Mono};
-use gamekeeper_runtime::{Runtime, race};
-use std::future::{pending, poll_fn};
+use gamekeeper_runtime::Runtime;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncReadExt, copy, sink};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// How much a connection may spill before the driver must get a turn. Spilling bypasses fair
 /// queueing and touches new pages, so it gets no more than the default read-ahead.
@@ -23,7 +24,9 @@ enum Progress {
     News,
     /// It has spilled [`SPILL_TURN_BYTES`].
     TurnEnded,
-    /// The stream has ended.
+    /// The stream has ended before its first frame, as that of a four-letter command does.
+    EndedWithoutFrame,
+    /// The stream has ended after a frame, so the client may have a session.
     Ended,
     /// The driver has closed the connection.
     Closed,
@@ -66,7 +69,9 @@ impl<S: AsyncRead + Unpin> Reader<S> {
         }
         inbound.park(cx.waker(), clock);
         let has_news = inbound.announce();
-        if inbound.mode() == Mode::Ended {
+        if inbound.mode() == Mode::Ended && !inbound.buffer().has_seen_frame() {
+            Poll::Ready(Progress::EndedWithoutFrame)
+        } else if inbound.mode() == Mode::Ended {
             Poll::Ready(Progress::Ended)
         } else if has_news {
             Poll::Ready(Progress::News)
@@ -82,6 +87,7 @@ pub(crate) async fn read_client<R: Runtime>(
     conn: ConnId,
     socket: R::Read,
     inbound: Weak<Mutex<Inbound>>,
+    flushed: FlushReceiver,
     _slot: Slot,
 ) {
     let clock = || shared.runtime.now().mono;
@@ -90,39 +96,20 @@ pub(crate) async fn read_client<R: Runtime>(
         inbound,
         spilled_bytes: 0,
     };
+    let announce = || async {
+        // A driver that has ended has dropped the input, which the next read notices.
+        let _ended = shared.events.send(ClientEvent::Readable { conn }).await;
+    };
     loop {
-        let progress = poll_fn(|cx| reader.poll_read(cx, &clock)).await;
-        match progress {
-            Progress::News | Progress::Ended => {
-                let sent = shared.events.send(ClientEvent::Readable { conn }).await;
-                if sent.is_err() || progress == Progress::Ended {
-                    return;
-                }
-            }
+        match poll_fn(|cx| reader.poll_read(cx, &clock)).await {
+            Progress::News => announce().await,
+            Progress::EndedWithoutFrame => return announce().await,
+            Progress::Ended => break announce().await,
             Progress::TurnEnded => shared.runtime.yield_now().await,
-            Progress::Closed => return wait_for_client_close(&shared, reader.socket).await,
+            Progress::Closed => break,
         }
     }
-}
-
-/// Keeps a socket open until the client closes its side, a timeout expires, or the server halts. If
-/// a request arrived at a closed socket, the kernel would reset the connection and discard the
-/// responses that it has not sent yet (RFC 9112, section 9.6).
-async fn wait_for_client_close<R: Runtime>(shared: &Shared<R>, read: R::Read) {
-    let runtime = &shared.runtime;
-    let config = &shared.config;
-    let deadline = runtime.now().mono.plus_ms(config.half_closed_ms_max);
-    // Read only a limited amount, because this work bypasses fair queueing.
-    let mut input = read.take(config.read_ahead_bytes as u64);
-    let closed = async {
-        let _discarded = copy(&mut input, &mut sink()).await;
-        if input.limit() == 0 {
-            pending::<()>().await;
-        }
-    };
-    // The timer comes first, because reading can use up the task's cooperative budget.
-    let ended = race(runtime.sleep_until(deadline), shared.events.closed());
-    race(ended, closed).await;
+    release_socket(&shared, reader.socket, flushed).await;
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::{CLIENT_BYTES_PER_ROUND, CLIENT_MS_PER_ROUND, Driver, SocketId};
 use crate::clients::{Action, Client, ClientEvent, Eviction, Need};
 use crate::monitor::{Monitor, Report};
 use crate::wire::{FrameError, ReadEnd};
+use gamekeeper_core::base::memory::Account;
 use gamekeeper_core::base::time::NS_PER_MS;
 use gamekeeper_core::base::{ConnId, Limit, Mono, Now, Offender};
 use gamekeeper_core::server::{Input, Machine};
@@ -154,8 +155,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         if let Some(shortage) = review.shortage {
             let limits = &self.clients.limits;
-            self.lingering
-                .evict(|account| shortage.is_caused_by(account.address_usage().total(), limits));
+            let is_victim =
+                |account: &Account| shortage.is_caused_by(account.address_usage().total(), limits);
+            self.closing.evict(is_victim);
+            self.lingering.evict(is_victim);
             for (conn, rule) in self.clients.victims(&shortage) {
                 self.evict(now, conn, rule);
             }
@@ -204,9 +207,31 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {}
         }
-        self.lingering
-            .add(now.mono, client.buffer.into_outgoing(), rest);
+        if client.has_sent_frame {
+            let server = self.machine.server();
+            let sendable_until = server.and_then(|server| server.clients().sendable_until(conn));
+            self.close_client(now, *client, sendable_until);
+        } else {
+            self.lingering
+                .add(now.mono, client.buffer.into_outgoing(), rest);
+        }
         self.step_machine(now, Input::ClientClosed { conn });
+    }
+
+    /// Gives a client a short time to read its remaining output.
+    pub(super) fn close_client(
+        &mut self,
+        now: Now,
+        client: Client<R::Write>,
+        sendable_until: Option<Mono>,
+    ) {
+        let latest = now.mono.plus_ms(self.shared.config.half_closed_ms_max);
+        // Without the lease's bound, a slow reader could rely on a lock that another client has taken.
+        let until = sendable_until.map_or(latest, |until| until.min(latest));
+        if let Some(flushed) = client.flushed {
+            self.closing
+                .add(client.buffer.into_outgoing(), until, flushed);
+        }
     }
 
     /// Replies to a four-letter command, which the framing reports as an invalid length, and returns

@@ -25,7 +25,7 @@ mod clients;
 mod full_sockets;
 mod outputs;
 
-use crate::clients::{ClientEvent, Clients};
+use crate::clients::{ClientEvent, Clients, Closing};
 use crate::lingering::Lingering;
 use crate::log::RateLimiter;
 use crate::monitor::{Flow, Monitor};
@@ -139,6 +139,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     clients: Clients<R::Write>,
     links: BTreeMap<LinkId, PeerLink<R::Write>>,
     dialling: BTreeMap<LinkId, ReadControl>,
+    closing: Closing<R::Write>,
     lingering: Lingering<R::Write>,
     port_move: Option<PortMove>,
     /// True once the state machine has emitted [`Output::OpenClientPort`].
@@ -182,6 +183,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         assert!(shared.config.drain_max > 0, "drain_max must be at least 1");
         Driver {
             timer: shared.runtime.timer(),
+            closing: Closing::new(),
             lingering: Lingering::new(shared.config.linger_ms_max),
             clients,
             shared,
@@ -328,6 +330,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.steps += 1;
     }
 
+    /// Drops everything but the connections that the server has closed and still writes to.
+    pub(crate) fn into_closing(self) -> Closing<R::Write> {
+        self.closing
+    }
+
     pub(crate) fn stop(&mut self) {
         let now = self.shared.runtime.now();
         self.start(now);
@@ -428,6 +435,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.lingering.deadline(),
             self.link_priority.map(LinkPriority::end),
         );
+        let own = earlier(own, self.closing.deadline());
         let own = earlier(own, self.clients.review_deadline());
         if let Some(at) = earlier(self.deadline, own) {
             self.timer.arm(at);

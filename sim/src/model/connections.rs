@@ -205,7 +205,7 @@ impl Connections {
                 self.update(conn, |connection| connection.last_input_ns = now_ns);
                 self.close(conn);
             }
-            Fact::Output(_, &Output::ClientClose { conn }) => {
+            Fact::Output(_, &Output::ClientClose { conn, .. }) => {
                 if let Some(grant) = self.close(conn) {
                     self.closed_ns.insert(grant.session, now_ns);
                 }

@@ -72,6 +72,13 @@ impl Gate {
 }
 
 impl ClientConnections {
+    /// The last moment at which a frame may leave without a further renewal. `None` if no session
+    /// depends on the connection.
+    pub fn sendable_until(&self, conn: ConnId) -> Option<Mono> {
+        let session = self.conns.get(&conn)?.session()?;
+        (!self.role.is_read_only()).then(|| session.lease.sendable_until())
+    }
+
     /// Gates a connection's output unless a frame of this kind may leave now.
     pub(super) fn check_gate(&mut self, conn: ConnId, kind: FrameKind, outbox: &mut Outbox) {
         let stage = &self.conns[&conn].stage;

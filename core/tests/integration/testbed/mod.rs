@@ -514,7 +514,7 @@ impl Cluster {
                     let frames = self.gated.remove(&conn).expect("the output is held");
                     self.inbox.entry(conn).or_default().extend(frames);
                 }
-                Output::ClientClose { conn } => {
+                Output::ClientClose { conn, .. } => {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
                 Output::ClientPause { .. }

@@ -84,7 +84,10 @@ impl ScriptedMachine {
             "close" => {
                 self.clients.remove(&conn);
                 out.push(reply("bye".to_string()));
-                out.push(Output::ClientClose { conn });
+                out.push(Output::ClientClose {
+                    conn,
+                    sendable_until: None,
+                });
             }
             "flood" => {
                 let frame = Bytes::from(vec![b'~'; rest.parse().expect("a length")]);

@@ -92,7 +92,7 @@ mod tests {
             until: has_client_died.then_some(590 * NS_PER_S),
         });
         script.wait_s(600);
-        script.emit(server, &[Output::ClientClose { conn }]);
+        script.emit(server, &[client_close(conn)]);
         script.tick();
         script
     }

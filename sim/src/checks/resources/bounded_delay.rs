@@ -110,7 +110,7 @@ impl Check for BoundedDelay {
             }
             Fact::Output(_, Output::ClientPause { conn, .. }) => self.record_backpressure(*conn),
             Fact::Input(Input::ClientClosed { conn })
-            | Fact::Output(_, Output::ClientClose { conn }) => _ = self.clients.remove(conn),
+            | Fact::Output(_, Output::ClientClose { conn, .. }) => _ = self.clients.remove(conn),
             Fact::StepEnded(step) if matches!(step.input, Some(Input::ClientFrame { .. })) => {
                 for conn in Pool::of(model.process(seen)).under_backpressure() {
                     self.record_backpressure(conn);

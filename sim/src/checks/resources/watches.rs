@@ -68,7 +68,7 @@ impl Check for Watches {
                 _ = self.conns.insert(*conn, Watcher::default())
             }
             Fact::Input(Input::ClientClosed { conn })
-            | Fact::Output(_, Output::ClientClose { conn }) => self.unfreed.push(*conn),
+            | Fact::Output(_, Output::ClientClose { conn, .. }) => self.unfreed.push(*conn),
             Fact::Request { conn, frame, .. } => {
                 let watches = frame.request().map(watches_of).unwrap_or_default();
                 if !watches.is_empty()

@@ -285,7 +285,7 @@ mod tests {
             script.emit(2, &[]);
             script
         };
-        apply_move(|conn| vec![Output::ClientClose { conn }]).assert_holds(Invariant::SessionLease);
+        apply_move(|conn| vec![client_close(conn)]).assert_holds(Invariant::SessionLease);
         apply_move(|_| Vec::new()).assert_violates(Invariant::SessionLease);
     }
 

@@ -54,7 +54,7 @@ mod tests {
         let mut script = Script::checking(Invariant::ReadOnlyEnds);
         let conn = connect_read_only(&mut script, 2);
         connect_read_only(&mut script, 3);
-        script.emit(2, &[Output::ClientClose { conn }]);
+        script.emit(2, &[client_close(conn)]);
         script.elect(1, 1, &[2]);
         script.assert_holds(Invariant::ReadOnlyEnds);
         script.elect(1, 2, &[2, 3]);

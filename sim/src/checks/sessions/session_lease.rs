@@ -59,7 +59,9 @@ impl Check for SessionLease {
 fn closes_silently(step: &Step<'_>, conn: ConnId) -> bool {
     let is_frame =
         |output: &Output| matches!(output, Output::ClientSend { conn: to, .. } if *to == conn);
-    step.outputs.contains(&Output::ClientClose { conn }) && !step.outputs.iter().any(is_frame)
+    let is_close =
+        |output: &Output| matches!(output, Output::ClientClose { conn: to, .. } if *to == conn);
+    step.outputs.iter().any(is_close) && !step.outputs.iter().any(is_frame)
 }
 
 #[cfg(test)]
@@ -77,14 +79,13 @@ mod tests {
 
     #[test]
     fn the_first_step_after_an_expiry_closes_the_connection() {
-        step_after_expiry(|conn| vec![Output::ClientClose { conn }])
-            .assert_holds(Invariant::SessionLease);
+        step_after_expiry(|conn| vec![client_close(conn)]).assert_holds(Invariant::SessionLease);
         step_after_expiry(|_| Vec::new()).assert_violates(Invariant::SessionLease);
     }
 
     #[test]
     fn no_frame_precedes_the_close() {
-        step_after_expiry(|conn| vec![pong(conn), Output::ClientClose { conn }])
+        step_after_expiry(|conn| vec![pong(conn), client_close(conn)])
             .assert_violates(Invariant::SessionLease);
     }
 }

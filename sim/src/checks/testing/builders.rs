@@ -150,6 +150,13 @@ pub fn reply(conn: ConnId, xid: i32, zxid: Zxid, code: ErrorCode) -> Output {
     }
 }
 
+pub fn client_close(conn: ConnId) -> Output {
+    Output::ClientClose {
+        conn,
+        sendable_until: None,
+    }
+}
+
 /// An operation on the lane of the log, with the token 1.
 pub fn disk_op(op: DiskOp) -> Output {
     Output::Disk(DiskRequest {

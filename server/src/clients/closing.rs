@@ -1,0 +1,141 @@
+//! The end of a client's connection.
+//!
+//! A client considers itself connected for as long as it receives frames, so a slow reader would keep
+//! its lock while the server's buffer and then the kernel's drain. A closed connection therefore has a
+//! deadline that progress does not renew. Until then, the driver writes the remaining output
+//! ([`Closing`]), and the reader task waits for the client to close its side ([`release_socket`]).
+//! Otherwise that task resets the connection.
+
+use super::shared::Shared;
+use crate::outbound::Outgoing;
+use gamekeeper_core::base::Mono;
+use gamekeeper_core::base::memory::Account;
+use gamekeeper_runtime::{Either, Runtime, Timer, race};
+use std::future::{pending, poll_fn};
+use std::io;
+use std::task::{Context, Poll};
+use tokio::io::{AsyncReadExt, AsyncWrite, copy, sink};
+use tokio::sync::oneshot;
+
+/// Reports to the reader task that the socket has accepted all output, and until when the kernel may
+/// send it. If this is dropped instead, the task resets the connection immediately.
+pub(crate) type FlushSender = oneshot::Sender<Mono>;
+pub(crate) type FlushReceiver = oneshot::Receiver<Mono>;
+
+struct ClosedClient<W> {
+    outgoing: Outgoing<W>,
+    until: Mono,
+    flushed: FlushSender,
+}
+
+impl<W> ClosedClient<W> {
+    /// Ends the outgoing stream, and leaves the socket to the reader task.
+    fn finish(self) {
+        drop(self.outgoing);
+        let _has_no_reader = self.flushed.send(self.until);
+    }
+}
+
+/// The closed connections of clients that still have output.
+pub(crate) struct Closing<W> {
+    clients: Vec<ClosedClient<W>>,
+}
+
+impl<W: AsyncWrite + Unpin> Closing<W> {
+    pub(crate) fn new() -> Closing<W> {
+        Closing {
+            clients: Vec::new(),
+        }
+    }
+
+    pub(crate) fn add(&mut self, outgoing: Outgoing<W>, until: Mono, flushed: FlushSender) {
+        let client = ClosedClient {
+            outgoing,
+            until,
+            flushed,
+        };
+        if client.outgoing.backlog() == 0 {
+            client.finish();
+        } else {
+            self.clients.push(client);
+        }
+    }
+
+    /// The time at which [`Closing::write`] must be called again.
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        self.clients.iter().map(|client| client.until).min()
+    }
+
+    /// Drops the clients whose memory others need.
+    pub(crate) fn evict(&mut self, is_victim: impl Fn(&Account) -> bool) {
+        self.clients
+            .retain(|client| !client.outgoing.account().as_ref().is_some_and(&is_victim));
+    }
+
+    /// Drops the clients whose deadline has passed, and writes what the other sockets accept.
+    pub(crate) fn write(&mut self, runtime: &impl Runtime, cx: &mut Context<'_>) {
+        if self.clients.is_empty() {
+            return;
+        }
+        // The timer is not enough: a process that resumes after a pause writes before it sees that.
+        let now = runtime.now().mono;
+        self.clients.retain(|client| now < client.until);
+        let has_ended = |client: &mut ClosedClient<W>| client.outgoing.poll_write(cx).is_ready();
+        for client in self.clients.extract_if(.., has_ended) {
+            if client.outgoing.backlog() == 0 {
+                client.finish();
+            }
+        }
+    }
+
+    /// Sends the remaining output after the state machine has halted.
+    pub(crate) async fn drain(mut self, runtime: &impl Runtime) {
+        let mut timer = runtime.timer();
+        poll_fn(|cx| {
+            loop {
+                self.write(runtime, cx);
+                let Some(deadline) = self.deadline() else {
+                    return Poll::Ready(());
+                };
+                timer.arm(deadline);
+                if timer.poll_due(cx).is_pending() {
+                    return Poll::Pending;
+                }
+            }
+        })
+        .await;
+    }
+}
+
+/// Keeps the socket of a closed connection until its client closes it too, or resets it at the deadline.
+///
+/// An earlier close would lose the last replies: if a request arrived at a closed socket, the kernel
+/// would discard what it has not sent yet (RFC 9112, section 9.6).
+pub(super) async fn release_socket<R: Runtime>(
+    shared: &Shared<R>,
+    mut read: R::Read,
+    flushed: FlushReceiver,
+) {
+    if let Ok(until) = flushed.await {
+        // The timer comes first, because reading can use up the task's cooperative budget.
+        let deadline = shared.runtime.sleep_until(until);
+        let closed = wait_for_client_close::<R>(&mut read, shared.config.read_ahead_bytes);
+        if let Either::Second(()) = race(deadline, closed).await {
+            return;
+        }
+    }
+    R::reset(read);
+}
+
+/// Discards at most `bytes_max` of the input, because this work bypasses fair queueing.
+async fn wait_for_client_close<R: Runtime>(read: &mut R::Read, bytes_max: usize) {
+    let mut input = read.take(bytes_max as u64);
+    let has_closed = match copy(&mut input, &mut sink()).await {
+        Ok(_) => input.limit() > 0,
+        // After a TLS error, the client may still be reading.
+        Err(error) => error.kind() != io::ErrorKind::InvalidData,
+    };
+    if !has_closed {
+        pending::<()>().await;
+    }
+}
