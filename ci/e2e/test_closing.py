@@ -1,11 +1,10 @@
 """Tests what a client still receives after the server has ended its connection."""
 
-import contextlib
 import os
+import select
 import socket
 import ssl
 import struct
-import time
 
 import pytest
 
@@ -16,7 +15,7 @@ from .wire import CLOSE, GET_DATA, Session, error_of, frame, read, request, set_
 pytestmark = pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
 
 # The server's kernel takes all of the first response, and only a part of the second.
-IN_KERNEL, IN_SERVER = 200_000, 1_000_000
+IN_KERNEL, IN_SERVER = 14_000, 1_000_000
 
 
 class Reader(Session):
@@ -24,26 +23,30 @@ class Reader(Session):
 
     def __init__(self, port, context=None):
         self.socket = socket.socket()
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 8192)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2048)
         self.socket.connect(("127.0.0.1", port))
         if context:
             self.socket = context.wrap_socket(self.socket)
         self.key = bytes(self.ask(frame(struct.pack(">iqiq", 0, 0, 10_000, 0) + frame(bytes(16))))[8:36])
 
-    def begin_reading(self, size, then=b""):
-        """Returns the length of a response of that size, once the server has begun to send it."""
+    def request_data(self, size, then=b""):
+        """Returns once the server has begun to send a response of that size."""
         self.call(set_data("/", bytes(size)))
         self.socket.sendall(read(GET_DATA, "/") + then)
-        return struct.unpack(">i", self.read(4))[0]
+        select.select([self.socket], [], [])
 
-    def read_slowly(self):
-        """Reads at most 20 KB per second until the connection ends, and returns the number of bytes."""
-        count = 0
-        with contextlib.suppress(OSError):
-            while count < IN_KERNEL and (data := self.socket.recv(2000)):
-                count += len(data)
-                time.sleep(0.1)
-        return count
+    def is_reset_while_reading(self):
+        """Reads 2 KB per second until the connection ends, or for far longer than the server may wait."""
+        errors = select.poll()
+        errors.register(self.socket, select.POLLERR)
+        # Below TLS, which would take a whole record from the socket.
+        with socket.fromfd(self.socket.fileno(), socket.AF_INET, socket.SOCK_STREAM) as raw:
+            for _ in range(80):
+                if events := errors.poll(250):
+                    return bool(events[0][1] & select.POLLERR)
+                if not raw.recv(500):
+                    break
+        return False
 
 
 @pytest.fixture(params=["plaintext", "tls"])
@@ -63,31 +66,34 @@ def served(request, ensemble, tmp_path):
 
 @pytest.mark.parametrize(
     ("end", "size"),
-    [("moved", IN_KERNEL), ("moved", IN_SERVER), ("oversized", IN_KERNEL), ("stopped", IN_KERNEL)],
+    [("moved", IN_SERVER), *((end, IN_KERNEL) for end in ("moved", "oversized", "half-closed", "stopped"))],
 )
 def test_a_slow_reader_does_not_get_the_rest_of_its_response(served, end, size):
     server, reader = served
-    reader.begin_reading(size)
+    reader.request_data(size)
     if end == "moved":
         Session(server, resume=reader.key)
     elif end == "oversized":
         reader.socket.sendall(struct.pack(">i", 1 << 30))
+    elif end == "half-closed":
+        socket.socket.shutdown(reader.socket, socket.SHUT_WR)
     else:
         server.process.terminate()
-    assert reader.read_slowly() < IN_KERNEL * 3 // 4
+    assert reader.is_reset_while_reading()
 
 
 def test_a_prompt_reader_gets_the_reply_to_its_close(served):
     _, reader = served
-    reader.read(reader.begin_reading(IN_SERVER, then=request(CLOSE)))
+    reader.request_data(IN_SERVER, then=request(CLOSE))
+    assert len(reader.response()) > IN_SERVER
     assert error_of(reader.response()) == 0
     assert reader.socket.recv(1) == b""
 
 
 def test_a_prompt_reader_gets_its_last_reply_at_a_planned_shutdown(served):
     server, reader = served
-    length = reader.begin_reading(IN_SERVER)
+    reader.request_data(IN_SERVER)
     server.process.terminate()
     wait_until(lambda: "stopping" in server.log(), "the server to stop")
-    assert len(reader.read(length)) > IN_SERVER
+    assert len(reader.response()) > IN_SERVER
     assert server.process.wait() == 0

@@ -90,6 +90,10 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// dropped too. Written bytes that have not left this host by then are never sent.
     fn reset(read: Self::Read);
 
+    /// True if this host is known to hold written bytes that the other side has not received. Call this
+    /// after the write half has been dropped.
+    fn is_sending(read: &Self::Read) -> bool;
+
     /// The subject of the peer's certificate, in RFC 2253 form. Available after the first read from
     /// the connection.
     fn subject(connection: &Self::Write) -> Option<&str> {

@@ -93,7 +93,7 @@ impl HostConfig {
             lookup_ms_max: 15_000,
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
-            half_closed_ms_max: 1_000,
+            half_closed_ms_max: 2_000,
         }
     }
 }

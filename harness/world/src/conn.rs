@@ -303,6 +303,14 @@ impl Net {
         }
     }
 
+    /// True if written data has not arrived yet, and this side still retransmits it.
+    pub(super) fn is_sending(&mut self, env: &Env<'_>, me: ConnRef) -> bool {
+        self.usable(me).is_some_and(|Usable { conn, .. }| {
+            let pipe = &conn.pipes[me.side];
+            env.now_ns < conn.sides[me.side].broken_ns && pipe.arrived(env.now_ns) < pipe.unread()
+        })
+    }
+
     pub(super) fn reset_on_close(&mut self, me: ConnRef) {
         if let Some(Usable { conn, .. }) = self.usable(me) {
             conn.sides[me.side].must_reset = true;

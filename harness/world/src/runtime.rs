@@ -155,6 +155,10 @@ impl Runtime for SimRuntime {
         read.reset();
     }
 
+    fn is_sending(read: &SimRead) -> bool {
+        read.is_sending()
+    }
+
     /// Opens a directory. A simulated host has one disk, so a separate log directory is ignored.
     fn disk(&self, dir: &str, _log_dir: Option<&str>) -> io::Result<SimDisk> {
         let host = self.process.host;

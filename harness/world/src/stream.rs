@@ -46,6 +46,13 @@ fn halves(process: &Process, conn: ConnRef) -> (SimRead, SimWrite) {
 }
 
 impl SimRead {
+    pub(super) fn is_sending(&self) -> bool {
+        let conn = self.conn;
+        self.process
+            .act(|state, env| state.net.is_sending(env, conn))
+            == Some(true)
+    }
+
     pub(super) fn reset(self) {
         let conn = self.conn;
         self.process.act(|state, _| state.net.reset_on_close(conn));

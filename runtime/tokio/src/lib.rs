@@ -9,6 +9,7 @@ mod certificate;
 pub mod disk;
 mod listening_socket;
 pub mod properties;
+mod send_queue;
 mod signature;
 mod store;
 mod subject;
@@ -23,6 +24,7 @@ pub use listening_socket::ListeningSocket;
 use crate::backoff::BackoffCap;
 use crate::disk::TokioDisk;
 use crate::listening_socket::BACKLOG;
+use crate::send_queue::{CLIENT_UNSENT_BYTES, LINK_UNSENT_BYTES, limit_unsent};
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
 use gamekeeper_io::time::NS_PER_MS;
@@ -34,11 +36,10 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
@@ -47,11 +48,6 @@ use tokio::time::{Instant, Sleep};
 
 /// Longest sleep passed to tokio, whose clock could otherwise overflow.
 const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
-
-/// How much unsent data the kernel may hold for a client, and for another server, in bytes. Data in
-/// flight does not count, so these do not limit the throughput over long distances.
-const CLIENT_UNSENT_BYTES: u32 = 256 << 10;
-const LINK_UNSENT_BYTES: u32 = 64 << 10;
 
 /// Whether a listening socket accepts plaintext, TLS or both.
 #[derive(Clone, Debug)]
@@ -268,10 +264,11 @@ impl Runtime for TokioRuntime {
     }
 
     fn reset(read: TokioRead) {
-        match read {
-            TokioRead::Plain(read) => reset_on_close(read.as_ref()),
-            TokioRead::Tls(_read, must_reset) => must_reset.store(true, Ordering::Relaxed),
-        }
+        read.with_socket(send_queue::discard_on_close);
+    }
+
+    fn is_sending(read: &TokioRead) -> bool {
+        read.with_socket(send_queue::has_data) == Some(true)
     }
 
     fn subject(connection: &TokioWrite) -> Option<&str> {
@@ -321,21 +318,6 @@ fn wall_ms(now: Instant) -> i64 {
     }
 }
 
-/// Keeps the kernel from queueing megabytes for a slow reader. They would count toward a container's
-/// memory, delay heartbeats, and hide the reader's progress until a third of them is sent.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-fn limit_unsent(stream: &TcpStream, bytes: u32) {
-    // A sandbox may lack the option.
-    #[cfg(target_os = "linux")]
-    let _unsupported = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
-}
-
-/// Makes the close of this socket discard what the kernel holds, and send a reset.
-fn reset_on_close(stream: &TcpStream) {
-    // Some systems reject the option for a connection that has already ended.
-    let _ended = stream.set_zero_linger();
-}
-
 fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     let (read, write) = stream.into_split();
     (TokioRead::Plain(read), TokioWrite::Plain(write, cap))
@@ -344,18 +326,28 @@ fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
 fn tls_halves(mut connection: Connection, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     connection.cap = cap;
     let identity = Arc::clone(&connection.identity);
-    let must_reset = Arc::clone(&connection.must_reset);
-    let (read, write) = split(connection);
-    (
-        TokioRead::Tls(read, must_reset),
-        TokioWrite::Tls(write, identity),
-    )
+    let connection = Arc::new(Mutex::new(connection));
+    let read = TokioRead::Tls(Arc::clone(&connection));
+    (read, TokioWrite::Tls(connection, identity))
+}
+
+fn lock(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
+    connection.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub enum TokioRead {
     Plain(OwnedReadHalf),
-    /// The read half, and the flag with which it requests a reset.
-    Tls(ReadHalf<Connection>, Arc<AtomicBool>),
+    /// The halves of `tokio::io::split` could not reach the socket.
+    Tls(Arc<Mutex<Connection>>),
+}
+
+impl TokioRead {
+    fn with_socket<T>(&self, apply: impl FnOnce(&TcpStream) -> T) -> Option<T> {
+        match self {
+            TokioRead::Plain(read) => Some(apply(read.as_ref())),
+            TokioRead::Tls(read) => lock(read).socket().map(apply),
+        }
+    }
 }
 
 impl AsyncRead for TokioRead {
@@ -366,7 +358,7 @@ impl AsyncRead for TokioRead {
     ) -> Poll<io::Result<()>> {
         match self.get_mut() {
             TokioRead::Plain(read) => Pin::new(read).poll_read(cx, buf),
-            TokioRead::Tls(read, _) => Pin::new(read).poll_read(cx, buf),
+            TokioRead::Tls(read) => Pin::new(&mut *lock(read)).poll_read(cx, buf),
         }
     }
 }
@@ -374,7 +366,7 @@ impl AsyncRead for TokioRead {
 pub enum TokioWrite {
     Plain(OwnedWriteHalf, BackoffCap),
     /// The write half, and the identity in the peer's certificate.
-    Tls(WriteHalf<Connection>, Arc<OnceLock<Identity>>),
+    Tls(Arc<Mutex<Connection>>, Arc<OnceLock<Identity>>),
 }
 
 /// Ends the outgoing stream of a TLS connection, as `OwnedWriteHalf` does for a plaintext one. If
@@ -383,6 +375,7 @@ pub enum TokioWrite {
 impl Drop for TokioWrite {
     fn drop(&mut self) {
         if let TokioWrite::Tls(write, _) = self {
+            let mut write = lock(write);
             let shutdown = pin!(unconstrained(write.shutdown()));
             let _best_effort = shutdown.poll(&mut Context::from_waker(Waker::noop()));
         }
@@ -400,21 +393,21 @@ impl AsyncWrite for TokioWrite {
                 cap.refresh(write.as_ref());
                 Pin::new(write).poll_write(cx, bytes)
             }
-            TokioWrite::Tls(write, _) => Pin::new(write).poll_write(cx, bytes),
+            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             TokioWrite::Plain(write, _) => Pin::new(write).poll_flush(cx),
-            TokioWrite::Tls(write, _) => Pin::new(write).poll_flush(cx),
+            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             TokioWrite::Plain(write, _) => Pin::new(write).poll_shutdown(cx),
-            TokioWrite::Tls(write, _) => Pin::new(write).poll_shutdown(cx),
+            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_shutdown(cx),
         }
     }
 }

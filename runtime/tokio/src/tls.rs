@@ -23,7 +23,6 @@ use std::future::Future;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::{fs, io};
@@ -498,21 +497,6 @@ pub struct Connection {
     /// wakes this task afterwards.
     writer: Option<Waker>,
     pub(crate) cap: BackoffCap,
-    /// Whether dropping the connection resets it. Its halves cannot reach the socket.
-    pub(crate) must_reset: Arc<AtomicBool>,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        let stream = match &self.state {
-            State::Tls(stream) => stream.get_ref().0.get_ref(),
-            State::Plain(stream) => stream,
-            State::Accepted(_) | State::Handshake(_) | State::Failed => return,
-        };
-        if self.must_reset.load(Ordering::Relaxed) {
-            crate::reset_on_close(stream);
-        }
-    }
 }
 
 enum State {
@@ -567,7 +551,15 @@ impl Connection {
             identity: Arc::default(),
             writer: None,
             cap: BackoffCap::default(),
-            must_reset: Arc::default(),
+        }
+    }
+
+    /// The socket, unless the handshake is incomplete or has failed.
+    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+        match &self.state {
+            State::Tls(stream) => Some(stream.get_ref().0.get_ref()),
+            State::Plain(stream) => Some(stream),
+            State::Accepted(_) | State::Handshake(_) | State::Failed => None,
         }
     }
 

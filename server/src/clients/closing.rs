@@ -3,8 +3,8 @@
 //! A client considers itself connected for as long as it receives frames, so a slow reader would keep
 //! its lock while the server's buffer and then the kernel's drain. A closed connection therefore has a
 //! deadline that progress does not renew. Until then, the driver writes the remaining output
-//! ([`Closing`]), and the reader task waits for the client to close its side ([`release_socket`]).
-//! Otherwise that task resets the connection.
+//! ([`Closing`]), and the reader task waits for the client to receive it and close its side
+//! ([`release_socket`]). Otherwise that task resets the connection.
 
 use super::shared::Shared;
 use crate::outbound::Outgoing;
@@ -14,7 +14,7 @@ use gamekeeper_runtime::{Either, Runtime, Timer, race};
 use std::future::{pending, poll_fn};
 use std::io;
 use std::task::{Context, Poll};
-use tokio::io::{AsyncReadExt, AsyncWrite, copy, sink};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, copy, sink};
 use tokio::sync::oneshot;
 
 /// Reports to the reader task that the socket has accepted all output, and until when the kernel may
@@ -107,10 +107,7 @@ impl<W: AsyncWrite + Unpin> Closing<W> {
     }
 }
 
-/// Keeps the socket of a closed connection until its client closes it too, or resets it at the deadline.
-///
-/// An earlier close would lose the last replies: if a request arrived at a closed socket, the kernel
-/// would discard what it has not sent yet (RFC 9112, section 9.6).
+/// Keeps the socket of a closed connection while its client may need it, or resets it at the deadline.
 pub(super) async fn release_socket<R: Runtime>(
     shared: &Shared<R>,
     mut read: R::Read,
@@ -119,16 +116,33 @@ pub(super) async fn release_socket<R: Runtime>(
     if let Ok(until) = flushed.await {
         // The timer comes first, because reading can use up the task's cooperative budget.
         let deadline = shared.runtime.sleep_until(until);
-        let closed = wait_for_client_close::<R>(&mut read, shared.config.read_ahead_bytes);
-        if let Either::Second(()) = race(deadline, closed).await {
+        if let Either::Second(()) = race(deadline, wait_for_delivery(shared, &mut read)).await {
             return;
         }
     }
     R::reset(read);
 }
 
+/// Waits until the client has closed its side or the server has halted, and the kernel has sent everything.
+async fn wait_for_delivery<R: Runtime>(shared: &Shared<R>, read: &mut R::Read) {
+    let runtime = &shared.runtime;
+    // If a request arrived at a closed socket, the kernel would reset the connection, and the client could
+    // lose its last replies (RFC 9112, section 9.6).
+    let closed = wait_for_client_close(read, shared.config.read_ahead_bytes);
+    race(closed, shared.events.closed()).await;
+    // A client that has closed only its sending side is still reading, and a mere close would leave the
+    // rest to the kernel, without any deadline. No event reports an empty queue.
+    let mut wait_ms = 1;
+    while R::is_sending(read) {
+        runtime
+            .sleep_until(runtime.now().mono.plus_ms(wait_ms))
+            .await;
+        wait_ms *= 2;
+    }
+}
+
 /// Discards at most `bytes_max` of the input, because this work bypasses fair queueing.
-async fn wait_for_client_close<R: Runtime>(read: &mut R::Read, bytes_max: usize) {
+async fn wait_for_client_close(read: &mut (impl AsyncRead + Unpin), bytes_max: usize) {
     let mut input = read.take(bytes_max as u64);
     let has_closed = match copy(&mut input, &mut sink()).await {
         Ok(_) => input.limit() > 0,

@@ -56,6 +56,10 @@ impl Runtime for ScriptedNames {
         TokioRuntime::reset(read);
     }
 
+    fn is_sending(read: &Self::Read) -> bool {
+        TokioRuntime::is_sending(read)
+    }
+
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk> {
         self.inner.disk(dir, log_dir)
     }

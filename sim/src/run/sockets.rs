@@ -133,6 +133,10 @@ impl Runtime for MeteredRuntime {
         SimRuntime::reset(read.inner);
     }
 
+    fn is_sending(read: &MeteredRead) -> bool {
+        SimRuntime::is_sending(&read.inner)
+    }
+
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk> {
         self.inner.disk(dir, log_dir)
     }
