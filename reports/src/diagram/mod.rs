@@ -236,6 +236,7 @@ fn find_end_ns(entry: &TimelineEntry, run: &Run, lanes: &Lanes) -> u64 {
     };
     waits
         .to_virtual_ns(planned_ns.min(limit_ns))
+        .min(run.outcome.recovery_test_ns.unwrap_or(u64::MAX))
         .max(entry.time)
         .min(lanes.end)
 }

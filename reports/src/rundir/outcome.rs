@@ -268,6 +268,9 @@ pub struct Outcome {
     /// The virtual time at which the run missed the service level of its verdict. The run has continued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed_ns: Option<u64>,
+    /// The virtual time at which a recovery test has ended the faults early.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_test_ns: Option<u64>,
     pub elections: u64,
     /// Server processes that ended, for any reason: killed by a fault, halted, or stopped.
     pub crashes: u64,
@@ -542,6 +545,12 @@ impl Outcome {
         }
         if !self.waits.is_empty() {
             line("waited", &self.waits.describe());
+        }
+        if let Some(at) = self.recovery_test_ns.map(seconds) {
+            line(
+                "recovery",
+                &format!("a stall ended the faults at {at}, for a recovery test"),
+            );
         }
         if !self.actions.is_empty() {
             line("operator", &list(&self.actions, 2));

@@ -97,6 +97,7 @@ impl Dispatcher {
         findings.set_standing(Standing {
             at_ns: seen.at_ns,
             is_rolled_back: model.is_rolled_back(),
+            has_recovery_test_begun: model.recovery_test().is_some(),
             is_in_other_ensemble: model.is_in_other_ensemble(by.server),
         });
         // The checks of an ensemble build on a history that has been correct so far.
@@ -128,6 +129,7 @@ impl Dispatcher {
         findings.set_standing(Standing {
             at_ns: seen.at_ns,
             is_rolled_back: model.is_rolled_back(),
+            has_recovery_test_begun: model.recovery_test().is_some(),
             is_in_other_ensemble: false,
         });
         for &index in &self.readers[FactKind::from(&seen.fact) as usize].without_topic {

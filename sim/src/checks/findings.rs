@@ -7,6 +7,7 @@
 
 use super::invariant::{Invariant, Scope};
 use super::memory_probe::MemoryProbe;
+use crate::model::stalled::Stuck;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Evaluations, Evidence};
@@ -53,6 +54,7 @@ pub struct Standing {
     pub is_rolled_back: bool,
     /// The observed server belongs to an ensemble that clients do not use.
     pub is_in_other_ensemble: bool,
+    pub has_recovery_test_begun: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +70,7 @@ pub struct Findings {
     standing: Standing,
     broken_rule: Option<Violation>,
     missed_service_level: Option<Violation>,
+    overdue_stall: Option<Stuck>,
     probes: BTreeMap<MemoryProbe, u64>,
 }
 
@@ -82,6 +85,7 @@ impl Default for Findings {
             standing: Standing::default(),
             broken_rule: None,
             missed_service_level: None,
+            overdue_stall: None,
             probes: BTreeMap::new(),
         }
     }
@@ -121,7 +125,10 @@ impl Findings {
         holds: bool,
         grounds: impl FnOnce() -> G,
     ) {
-        let exemptions = exemptions | self.outside(invariant.scope());
+        let is_suspended = self.standing.has_recovery_test_begun && invariant.is_service_level();
+        let exemptions = exemptions
+            | self.outside(invariant.scope())
+            | Exemption::RecoveryTest.when(is_suspended);
         let counts = &mut self.counts[invariant as usize];
         if let Some(exemption) = exemptions.first() {
             counts.exempt[exemption as usize] += 1;
@@ -168,6 +175,15 @@ impl Findings {
     /// Counts an occasion on which a violation would appear as an observation of its own.
     pub fn count(&mut self, invariant: Invariant, exemptions: ExemptionSet) {
         self.require_unless(invariant, exemptions, true, Vec::new);
+    }
+
+    /// Records that a stall has missed its service level, even if another was missed before.
+    pub fn add_overdue_stall(&mut self, stuck: Stuck) {
+        self.overdue_stall.get_or_insert(stuck);
+    }
+
+    pub fn overdue_stall(&self) -> Option<Stuck> {
+        self.overdue_stall
     }
 
     pub fn reach(&mut self, probe: MemoryProbe) {

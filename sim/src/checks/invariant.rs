@@ -22,7 +22,6 @@ impl Invariant {
                 | ConnectionKept
                 | LatencyRecovers
                 | LeaderOutlastsDisk
-                | LearnerCatchesUp
                 | NoDisconnect
                 | QuorumCommits
                 | StableRoles
@@ -181,7 +180,7 @@ invariants! {
 
     // Liveness.
     TimelyFailover(FaultModel, "a healthy, synchronised quorum replaces a failed leader and commits within a few leader timeouts", "an election that waits for the most patient follower"),
-    QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline, even on a slow network", "a message that was dropped, or a timer that was not set"),
+    QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline, even on a slow network, and a healthy member catches up with it while clients write", "a message that was dropped, a timer that was not set, or a synchronisation that times out and begins again"),
     StableRoles(Always, "no member stops serving without a fault of itself, its leader or their quorum, a reconfiguration or a leadership transfer, and a slow network causes at most one election", "a heartbeat that was delayed, or a timeout that is too short"),
     RemovedLeaderReplies(Always, "a healthy leader applies its own removal before any other server does, so that it can reply to the reconfig", "a commit that does not wait for the leader's own disk"),
     NoDisconnect(Always, "a server with a healthy leader and quorum keeps its client connections", "a lease that was not renewed, or a timer that was not cancelled"),
@@ -189,7 +188,6 @@ invariants! {
     TimelyResponse(Always, "a server with a healthy leader and quorum responds to every request within a deadline", "a request that was dropped, or a queue that is never woken"),
     LiveSessionKept(FaultModel, "a session lasts for its timeout after each heartbeat that the leader must have learned of", "activity that was not reported, or a timeout that runs while the leader is paused"),
     TimelyExpiry(FaultModel, "a leader expires the session of an unresponsive client within a deadline, which its pauses and the time without a quorum suspend", "activity that is reported late or repeatedly, an outage that is credited too generously, or an expiry that was dropped"),
-    LearnerCatchesUp(FaultModel, "a healthy member catches up with a healthy leader while clients write", "a synchronisation that stalls, or that times out and begins again"),
     TwinIsReplaced(Always, "once every host resolves the names alike, the processes at those names serve after few elections, a process that has lost its name does not, and no acknowledged write is missing", "trust in a process that outlives the answer of DNS"),
     CopyElects(Always, "an ensemble restored from a backup elects a leader of its own", "a server that waits for the addresses of the original ensemble"),
     Convergence(Always, "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),

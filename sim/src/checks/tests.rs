@@ -159,6 +159,17 @@ fn configuration_has_one_form_which_marks_a_voter_that_is_not_admitted() {
 }
 
 #[test]
+fn the_book_lists_the_service_levels() {
+    let checks = include_str!("../../../docs/sim/checks.md");
+    let (_, rest) = checks.split_once("These are the service levels").unwrap();
+    let (table, _) = rest.split_once("Every other invariant").unwrap();
+    for invariant in Invariant::ALL {
+        let is_listed = table.contains(&format!("`{}`", invariant.name()));
+        assert_eq!(is_listed, invariant.is_service_level(), "{invariant:?}");
+    }
+}
+
+#[test]
 fn checks_of_safety_guarantees_are_rules() {
     let guarantees = include_str!("../../../docs/server/guarantees.md");
     let (_, rest) = guarantees.split_once("\n## Safety\n").unwrap();

@@ -88,7 +88,6 @@ impl Interpreter for Gamekeeper {
                 "TimelyResponse",
                 "LiveSessionKept",
                 "TimelyExpiry",
-                "LearnerCatchesUp",
                 "CopyElects",
                 "RequestOrder",
                 "Expiry",

@@ -13,7 +13,7 @@ use super::retransmission::prolong_partition;
 use super::servers::{ServerModel, Servers};
 use super::sessions::Sessions;
 use super::source::EventSource;
-use super::stalled::Stalled;
+use super::stalled::{RecoveryTest, Stalled};
 use super::voter_sets::Voters;
 use crate::scenario::Scenario;
 use crate::setup::deployment::Deployment;
@@ -39,6 +39,7 @@ pub struct ClusterModel {
     probes: ProbeCounts,
     exemptions: Exemptions,
     lost_connections: Vec<LostConnection>,
+    recovery_test: Option<RecoveryTest>,
     has_plan_ended: bool,
     are_clients_gone: bool,
 }
@@ -57,6 +58,7 @@ impl ClusterModel {
             probes: ProbeCounts::default(),
             exemptions: Exemptions::default(),
             lost_connections: Vec::new(),
+            recovery_test: None,
             has_plan_ended: false,
             are_clients_gone: false,
             scenario,
@@ -128,6 +130,12 @@ impl ClusterModel {
             Fact::LivenessEnded(exemption) => {
                 self.health.end();
                 self.exemptions.grant(exemption);
+            }
+            Fact::RecoveryTestBegan(spared) => {
+                self.recovery_test = Some(RecoveryTest {
+                    began_ns: seen.at_ns,
+                    spared: spared.clone(),
+                })
             }
             Fact::PlanEnded => self.has_plan_ended = true,
             Fact::ClientsGone(are_gone) => self.are_clients_gone = are_gone,
@@ -267,6 +275,10 @@ impl ClusterModel {
 
     pub fn stalled(&self) -> &Stalled {
         &self.stalled
+    }
+
+    pub fn recovery_test(&self) -> Option<&RecoveryTest> {
+        self.recovery_test.as_ref()
     }
 
     /// True if, at the latest tick, two servers and the link between them had no fault. A disk that

@@ -43,7 +43,7 @@ use gamekeeper_core::txn::{Txn, TxnHeader};
 use gamekeeper_reports::rundir::Evidence;
 use gamekeeper_runner::nemesis::{Health, Injected};
 use gamekeeper_workload::{LostConnection, Outstanding, PingingSession, ProtocolError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -273,6 +273,8 @@ pub enum Fact<'a> {
 
     // About the run: its phases.
     Tick(&'a Tick),
+    /// A stall ends the faults early. These servers keep running.
+    RecoveryTestBegan(&'a BTreeSet<ServerId>),
     /// No further fault or action of the plan begins.
     PlanEnded,
     /// No tick follows, because the ensemble no longer has to make progress.

@@ -1,6 +1,6 @@
 //! A *stall* is a time in which the ensemble commits nothing although it has no leader or has outstanding
 //! proposals, or in which a running member does not serve. The plan of a storm waits for stalls, and
-//! `QuorumCommits` and `LearnerCatchesUp` limit how long they last.
+//! `QuorumCommits` limits how long they last.
 //!
 //! The size of the data is unbounded, so a transfer of the history is progress for its learner. It is
 //! also progress for a quorum that needs this learner.
@@ -14,10 +14,25 @@ use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_runner::nemesis::LinkFault;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What makes no progress in a stall.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stuck {
+    Quorum,
+    Learner,
+}
+
+/// The test that has followed a stall.
+pub struct RecoveryTest {
+    pub began_ns: u64,
+    /// The servers that it does not stop.
+    pub spared: BTreeSet<ServerId>,
+}
 
 #[derive(Clone, Copy)]
 pub struct Stall {
+    pub stuck: Stuck,
     /// The time of the last progress, or since which progress has been possible.
     pub since_ns: u64,
     /// Why the stall may last.
@@ -59,12 +74,14 @@ impl Stalled {
             let sync = &servers[id].process.sync;
             let stall = match health.learners.all.get(&id) {
                 Some(learner) if !learner.interval.serves => Stall {
+                    stuck: Stuck::Learner,
                     since_ns: learner
                         .since_ns
                         .max(sync.last_counted_ns(learner.since_ns).end),
                     exemptions: Exemption::OperatorAction.when(learner.awaits_operator),
                 },
                 None if servers[id].role().is_some_and(|role| !role.serves()) => Stall {
+                    stuck: Stuck::Learner,
                     since_ns: now_ns,
                     exemptions: Exemption::Unavailable.into(),
                 },
@@ -99,6 +116,7 @@ impl Stalled {
         {
             self.leaderless_since_ns = None;
             return Some(Stall {
+                stuck: Stuck::Quorum,
                 since_ns: progress.outstanding_since_ns()?,
                 exemptions: ExemptionSet::NONE,
             });
@@ -112,6 +130,7 @@ impl Stalled {
         // A leader whose links never count as healthy can still commit whenever they work.
         let committed_ns = progress.delivered_by.map_or(0, |delivery| delivery.at_ns);
         Some(Stall {
+            stuck: Stuck::Quorum,
             since_ns: leaderless_ns.max(committed_ns),
             exemptions: Exemption::CandidateHit.when(is_candidate_hit),
         })

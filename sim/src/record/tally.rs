@@ -92,6 +92,7 @@ impl Tally {
         outcome.commits = model.ensembles().commits();
         outcome.elections = model.ensembles().elections();
         outcome.events = self.steps;
+        outcome.recovery_test_ns = model.recovery_test().map(|test| test.began_ns);
         outcome.recoveries = self.recoveries;
         outcome.actions = self.actions.clone();
         outcome.skipped.extend(self.skipped_actions.clone());

@@ -21,7 +21,7 @@ use gamekeeper_checker::{
     Options, Property, Verdict as CheckerVerdict, check, check_with_certificate, describe,
 };
 use gamekeeper_core::base::Zxid;
-use gamekeeper_reports::rundir::{Evaluations, Evidence, Outcome, Symptom, Verdict};
+use gamekeeper_reports::rundir::{Evaluations, Evidence, Outcome, Symptom, Verdict, seconds};
 use gamekeeper_runner::Explanation;
 use gamekeeper_workload::ProtocolError;
 use std::collections::BTreeSet;
@@ -148,11 +148,17 @@ pub fn properties() -> Vec<String> {
         .collect()
 }
 
-/// Makes the first missed service level the verdict of a run that has no other failure.
+/// Makes the first missed service level the verdict of a run that has no other failure. Otherwise it
+/// becomes the last line of that failure's evidence.
 pub fn add_missed_service_level(outcome: &mut Outcome, findings: &Findings, history: &History) {
-    if let Some(missed) = findings.missed_service_level()
-        && !matches!(outcome.verdict, Verdict::Invalid { .. })
-    {
+    let Some(missed) = findings.missed_service_level() else {
+        return;
+    };
+    if let Verdict::Invalid { records, .. } = &mut outcome.verdict {
+        let name = missed.invariant.name();
+        let at = seconds(missed.at_ns);
+        records.push(format!("the run also missed the service level {name}, at {at}").into());
+    } else {
         outcome.verdict = invalid(missed, history);
         outcome.missed_ns = Some(missed.at_ns);
     }
@@ -289,18 +295,21 @@ mod tests {
         findings.require(Invariant::TimelyExpiry, false, Vec::new);
         findings.require(Invariant::NoDisconnect, false, Vec::new);
         assert_eq!(findings.broken_rule(), None);
-        let missed = Verdict::missed("TimelyExpiry", Vec::new());
-        let broken = Verdict::invalid("P5", Vec::new());
-        for (verdict, expected) in [
-            (Verdict::Valid, &missed),
-            (Verdict::default(), &missed),
-            (broken.clone(), &broken),
-        ] {
+        let conclude = |verdict| {
             let mut outcome = Outcome::new(1);
             outcome.verdict = verdict;
             add_missed_service_level(&mut outcome, &findings, &History::default());
-            assert_eq!(outcome.verdict, *expected);
+            outcome
+        };
+        for verdict in [Verdict::Valid, Verdict::default()] {
+            let missed = Verdict::missed("TimelyExpiry", Vec::new());
+            assert_eq!(conclude(verdict).verdict, missed);
         }
+        let broken = Verdict::invalid("P5", Vec::new());
+        let outcome = conclude(broken.clone());
+        assert_eq!(outcome.verdict.signature(), broken.signature());
+        assert_eq!(outcome.verdict.missed_service_level(), None);
+        assert!(outcome.records()[0].contains("also missed the service level TimelyExpiry"));
 
         findings.require(Invariant::Agreement, false, Vec::new);
         let rule = findings.broken_rule().map(|broken| broken.invariant);

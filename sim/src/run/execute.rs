@@ -116,7 +116,6 @@ fn recorded_run(builder: &WorldBuilder, faults: &FaultCounts, history: &History)
     outcome.fingerprint = format!("{:016x}", world.fingerprint());
     outcome.virtual_ns = world.now_ns();
     outcome.waits = world::lock(&builder.waits).clone();
-    outcome.faults_ns = scenario.faults_ns(outcome.waits.to_plan_ns(outcome.virtual_ns));
     faults.add_to(outcome);
     builder.triggers.add_to(outcome);
     outcome.ops = ops_of(history);
@@ -124,6 +123,8 @@ fn recorded_run(builder: &WorldBuilder, faults: &FaultCounts, history: &History)
         pipeline.tally().add_to(outcome, pipeline.model());
         pipeline.take_event_log()
     });
+    let end_ns = outcome.recovery_test_ns.unwrap_or(outcome.virtual_ns);
+    outcome.faults_ns = scenario.faults_ns(outcome.waits.to_plan_ns(end_ns));
     outcome.probes.extend(rejections(history));
     if let Some(events) = events {
         write(&mut run.history, history).expect("writing to a vector cannot fail");

@@ -7,6 +7,7 @@ use crate::checks::pipeline::Pipeline;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, Observation};
 use crate::model::source::EventSource;
+use crate::model::stalled::Stuck;
 use crate::setup::deployment::Deployment;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_world::{World, lock};
@@ -40,6 +41,11 @@ impl Stream {
     /// True once a rule is broken, which ends the run.
     pub fn has_broken_rule(&self) -> bool {
         lock(&self.0.pipeline).findings().broken_rule().is_some()
+    }
+
+    /// The first stall that has missed its service level, which begins the recovery test.
+    pub fn overdue_stall(&self) -> Option<Stuck> {
+        lock(&self.0.pipeline).findings().overdue_stall()
     }
 
     /// Reports a fact about the run.

@@ -91,6 +91,11 @@ impl TriggerEvents {
         lock(&self.0.triggers).postpone(wait_ns);
     }
 
+    /// See [`Triggers::end`].
+    pub fn end(&self, now_ns: u64) {
+        lock(&self.0.triggers).end(now_ns);
+    }
+
     pub fn add_to(&self, outcome: &mut Outcome) {
         lock(&self.0.triggers).add_to(outcome);
     }

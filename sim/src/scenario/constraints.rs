@@ -369,6 +369,10 @@ pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems:
         );
         wrong("plan", what);
     }
+    if scenario.settings.force_recovery_test && scenario.settings.has_expectations() {
+        let what = "would end the faults that `expect` is about; remove one of the two";
+        wrong("force_recovery_test", what.into());
+    }
     if scenario.settings.kind == Kind::Episode && is_in_range(scenario) {
         if !meets_conditions(scenario) {
             let delays = Delays::of(scenario);

@@ -60,6 +60,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
         peer_links: PeerLinks::default(),
         capped_backoff: fork(seed, "kernel").chance(CAPPED_BACKOFF_PERMILLE),
         faults_wait: false,
+        force_recovery_test: false,
         workloads: workloads(seed),
         operator: operator_plan::generate_files(seed),
         probes: Vec::new(),

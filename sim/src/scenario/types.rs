@@ -31,6 +31,8 @@ pub struct Settings {
     /// Whether the plans of the nemesis and the operator wait while a healthy quorum or learner makes no
     /// progress.
     pub faults_wait: bool,
+    /// Whether even a short stall begins the recovery test, which tests the simulator itself.
+    pub force_recovery_test: bool,
     pub expect: Expect,
     pub workloads: Vec<Workload>,
     pub operator: Operator,
@@ -163,6 +165,9 @@ impl fmt::Display for Settings {
         )?;
         if self.faults_wait {
             writeln!(f, "waiting    a stalled server postpones the plan")?;
+        }
+        if self.force_recovery_test {
+            writeln!(f, "forced     a short stall begins the recovery test")?;
         }
         if self.capped_backoff {
             writeln!(

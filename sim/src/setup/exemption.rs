@@ -15,6 +15,8 @@ pub enum Exemption {
     DiskRollback,
     /// The server belongs to an ensemble that clients do not use.
     OtherEnsemble,
+    /// No service level is judged once a recovery test has begun.
+    RecoveryTest,
 
     // A client may lose its connection, or wait.
     /// The scenario's latencies violate the documented timing conditions.

@@ -8,6 +8,10 @@ use crate::scenario::{
 };
 use gamekeeper_io::time::NS_PER_MS;
 
+/// The elections for which a stall may last: one for the healthy servers, and one for the attempts of
+/// unhealthy ones, which can win while the healthy ones have penalties.
+pub const STALL_ELECTIONS: u64 = 2;
+
 #[derive(Clone, Copy)]
 pub struct TimeBounds {
     pub delays: Delays,
@@ -54,6 +58,11 @@ impl TimeBounds {
             request_ns: delays.request_ms() * NS_PER_MS,
             response_ns: delays.response_ms() * NS_PER_MS,
         }
+    }
+
+    /// How long a healthy quorum or learner may make no progress.
+    pub fn stall_ns(&self) -> u64 {
+        STALL_ELECTIONS * self.election_ns
     }
 
     /// Adds the terms of `count` times [`TimeBounds::election_ns`].

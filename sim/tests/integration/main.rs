@@ -14,6 +14,7 @@ mod own_clients;
 mod profiles;
 mod rare_situations;
 mod readme;
+mod recovery_test;
 mod reference;
 mod regressions;
 mod scenarios;

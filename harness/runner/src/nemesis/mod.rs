@@ -40,6 +40,9 @@ const NOT_REACHED: &str = "the server did not reach the crash point";
 /// For a fault that kills a server repeatedly at a crash point: how long the crash point stays
 /// armed after each restart, at least.
 const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
+/// The share of the runs with a bare quorum in which all servers also lose power. The survivors must
+/// then elect a leader with only their durable state.
+const POWER_FAILURE_PERMILLE: u64 = 500;
 /// The drift that faults may add to the clocks of a server that still counts as healthy.
 const HEALTHY_DRIFT_PPM_MAX: i64 = 2_000;
 
@@ -507,15 +510,32 @@ impl Nemesis {
     /// are killed or left down instead, but no more than the ensemble can tolerate losing. Returns
     /// the servers that must be available from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
-        self.end_faults(self.bare_quorum, injector)
+        let stoppable = if self.bare_quorum {
+            self.voters.clone()
+        } else {
+            Vec::new()
+        };
+        self.end_faults(stoppable, POWER_FAILURE_PERMILLE, injector)
+    }
+
+    /// Like [`Nemesis::heal`] with `bare_quorum`, but the `spared` servers are not stopped.
+    pub fn heal_sparing(&mut self, spared: &[u16], injector: &mut dyn FaultInjector) -> Vec<u16> {
+        let mut stoppable = self.voters.clone();
+        stoppable.retain(|server| !spared.contains(server));
+        self.end_faults(stoppable, 0, injector)
     }
 
     /// Ends all faults and starts every server that a fault has killed.
     pub fn heal_all(&mut self, injector: &mut dyn FaultInjector) {
-        self.end_faults(false, injector);
+        self.end_faults(Vec::new(), 0, injector);
     }
 
-    fn end_faults(&mut self, bare_quorum: bool, injector: &mut dyn FaultInjector) -> Vec<u16> {
+    fn end_faults(
+        &mut self,
+        stoppable: Vec<u16>,
+        power_failure_permille: u64,
+        injector: &mut dyn FaultInjector,
+    ) -> Vec<u16> {
         self.schedule.clear();
         for (condition, _) in std::mem::take(&mut self.conditions) {
             injector.set(condition, false);
@@ -524,14 +544,12 @@ impl Nemesis {
             injector.adjust(adjustment, 0);
         }
         let mut rng = gamekeeper_world::random::fork(self.seed, "core");
-        let dead = if bare_quorum {
-            self.choose_dead(&mut rng, injector)
-        } else {
+        let dead = if stoppable.is_empty() {
             Vec::new()
+        } else {
+            self.choose_dead(stoppable, &mut rng, injector)
         };
-        // In half of the runs with dead voters, all servers also lose power. The survivors must
-        // then elect a leader with only their durable state.
-        let power_fails = !dead.is_empty() && rng.chance(500);
+        let power_fails = !dead.is_empty() && rng.chance(power_failure_permille);
         for server in self.all() {
             self.server_mut(server).restart_on_error = None;
             if self.server_mut(server).armed.take().is_some() {
@@ -560,8 +578,12 @@ impl Nemesis {
     /// down. Otherwise it prefers running servers, so that the survivors, which may be far behind,
     /// must recover from their own data. It never chooses a corrupt server, because dead and
     /// corrupt voters together must not exceed [`SystemParams::tolerated`].
-    fn choose_dead(&self, rng: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
-        let mut voters = self.voters.clone();
+    fn choose_dead(
+        &self,
+        mut voters: Vec<u16>,
+        rng: &mut RandomStream,
+        injector: &dyn FaultInjector,
+    ) -> Vec<u16> {
         rng.shuffle(&mut voters);
         voters.retain(|server| !self.corruption_budget.is_corrupt(*server));
         let chosen_down = rng.chance(500);

@@ -306,6 +306,18 @@ fn kills_that_leave_a_bare_quorum_are_counted() {
     assert_eq!(outcome.bare_quorum_kills, outcome.crashes);
 }
 
+#[test]
+fn spared_servers_are_not_restarted_and_the_others_stop() {
+    for seed in 0..20 {
+        let mut n = nemesis(Vec::new());
+        n.seed = seed;
+        let mut injector = RecordingInjector::default();
+        assert_eq!(n.heal_sparing(&[1, 3], &mut injector), [1, 3]);
+        assert_eq!(injector.down, BTreeSet::from([2]));
+        assert_eq!(outcome(&n).crashes, 1);
+    }
+}
+
 /// The health of server 1 while all these faults are active.
 fn health_during(faults: &[Fault]) -> Health {
     let plan = faults

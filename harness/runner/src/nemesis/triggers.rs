@@ -147,6 +147,14 @@ impl Triggers {
         }
     }
 
+    /// Ends the fault phase early. A fault whose delay has not passed counts as not fired.
+    pub fn end(&mut self, now_ns: u64) {
+        self.fault_phase_ns.end = now_ns;
+        for outcome in &mut self.outcomes {
+            outcome.fired_ns.take_if(|start_ns| *start_ns > now_ns);
+        }
+    }
+
     pub fn add_to(&self, outcome: &mut Outcome) {
         outcome.triggers = self.outcomes.clone();
         for kind in self.kinds.iter().filter(|kind| kind.occurred > 0) {

@@ -10,7 +10,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::ExemptionSet;
-use gamekeeper_reports::rundir::Evidence;
+use gamekeeper_reports::rundir::{Evidence, seconds};
 
 #[derive(Default)]
 struct Convergence {
@@ -20,7 +20,11 @@ struct Convergence {
 inventory::submit!(Registration::new::<Convergence>(
     &[Invariant::Convergence],
     Lifetime::Run,
-    &[FactKind::TimedOut, FactKind::HistoryAccepted]
+    &[
+        FactKind::TimedOut,
+        FactKind::WroteAfterDivergence,
+        FactKind::HistoryAccepted
+    ]
 ));
 
 impl Check for Convergence {
@@ -33,8 +37,18 @@ impl Check for Convergence {
                 outstanding,
             } => {
                 let mut records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
+                records.extend(model.recovery_test().map(|test| {
+                    let spared = Vec::from_iter(test.spared.iter().map(|id| id.0));
+                    let at = seconds(test.began_ns);
+                    format!("a stall began the recovery test at {at}, which spared the servers {spared:?}").into()
+                }));
                 records.extend(outstanding.iter().map(|request| request.to_string().into()));
                 self.timeout = Some(with_cluster_state(records, model, outstanding));
+            }
+            Fact::WroteAfterDivergence { has_committed } => {
+                findings.require(Invariant::Convergence, has_committed, || {
+                    Evidence::from("no write was committed after the servers had diverged")
+                })
             }
             Fact::HistoryAccepted => {
                 // Only a run that has timed out needs the exemption, which makes its verdict `unknown`.
@@ -64,6 +78,15 @@ mod tests {
         let mut script = Script::checking(Invariant::Convergence);
         script.report(Fact::HistoryAccepted);
         script.assert_holds(Invariant::Convergence);
+    }
+
+    #[test]
+    fn ensemble_must_commit_after_a_divergence() {
+        let mut script = Script::checking(Invariant::Convergence);
+        script.report(Fact::WroteAfterDivergence {
+            has_committed: false,
+        });
+        script.assert_violates(Invariant::Convergence);
     }
 
     #[test]

@@ -3,7 +3,6 @@
 
 mod convergence;
 mod copy_elects;
-mod learner_catches_up;
 mod live_session_kept;
 pub mod no_disconnect;
 mod quorum_commits;

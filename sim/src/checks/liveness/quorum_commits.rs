@@ -1,26 +1,26 @@
-//! `QuorumCommits`: even during faults, a healthy quorum elects a leader and commits.
+//! `QuorumCommits`: even during faults, a healthy quorum elects a leader and commits, and a healthy member
+//! catches up with it. A stall that misses its deadline begins the recovery test.
 //!
 //! Progress is required while every configuration that may be in force has a healthy quorum, and
 //! while the leader is available, even if its followers could not elect it again. The election deadline
 //! restarts when a fault hits the server that the voters are electing, and with all progress that
-//! [`crate::model::stalled`] defines.
+//! [`crate::model::stalled`] defines. A learner's deadline also restarts if the writes have exceeded
+//! the leader's backlog limit; see `RetainedHistory`.
 //!
 //! A slow network is no excuse, but its deadline is measured in round trips.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
-use crate::checks::invariant::Invariant;
+use crate::checks::invariant::{Invariant, Scope};
 use crate::model::cluster::ClusterModel;
 use crate::model::health::slow_network::SlowPeriod;
-use crate::model::observation::{Fact, FactKind, Observation};
-use crate::model::stalled::Stall;
+use crate::model::observation::{FactKind, Observation};
+use crate::model::stalled::{Stall, Stuck};
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::deadline::Deadline;
+use crate::setup::exemption::ExemptionSet;
+use crate::setup::time_bounds::STALL_ELECTIONS;
 use gamekeeper_reports::rundir::{Evidence, seconds};
-
-/// The elections within which a healthy quorum commits: one for itself, and one for the attempts of
-/// unhealthy servers, which can win while the healthy ones have penalties.
-const ELECTIONS_MAX: u64 = 2;
 
 /// The round trips within which a write commits on a slow network. An election takes about ten, its
 /// first attempt may be abandoned, and the suspicion before it and the commit take two each.
@@ -35,58 +35,81 @@ struct QuorumCommits {
 inventory::submit!(Registration::new::<QuorumCommits>(
     &[Invariant::QuorumCommits],
     Lifetime::Run,
-    &[FactKind::Tick, FactKind::WroteAfterDivergence]
+    &[FactKind::Tick]
 ));
 
 impl Check for QuorumCommits {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
-        match seen.fact {
-            Fact::Tick(_) => self.check(seen.at_ns, model, findings),
-            Fact::WroteAfterDivergence { has_committed } => {
-                findings.require(Invariant::QuorumCommits, has_committed, || {
-                    Evidence::from("no write was committed after the servers had diverged")
-                })
-            }
-            _ => {}
-        }
-    }
-}
-
-impl QuorumCommits {
-    fn check(&mut self, now_ns: u64, model: &ClusterModel, findings: &mut Findings) {
+        let now_ns = seen.at_ns;
         let health = model.health();
         if model.servers().leader().is_some() && model.progress().outstanding_since_ns().is_none() {
             self.idle_ns = now_ns;
         } else if let Some(period) = &health.slow_network.period {
             self.check_slow_network(now_ns, period, model, findings);
         }
-        let Some(Stall {
-            since_ns,
-            exemptions,
-        }) = model.stalled().quorum
-        else {
-            return;
+        let deadline = |stall: Stall| {
+            let start = Deadline::after("the last progress or fault", stall.since_ns);
+            health.bounds.plus_elections(start, STALL_ELECTIONS)
         };
-        let records = || {
-            let from = seconds(since_ns);
-            let to = seconds(now_ns);
-            let members = Vec::from_iter(health.quorum.members.keys().map(|id| id.0));
-            let reason = if members.is_empty() {
-                "a healthy quorum followed the leader".into()
-            } else {
-                format!("the voters {members:?} were a healthy quorum")
-            };
-            let what = format!("from {from} to {to} nothing was committed, although {reason}");
-            let deadline = Deadline::after("the last progress or fault", since_ns);
-            let deadline = health.bounds.plus_elections(deadline, ELECTIONS_MAX);
-            let records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
-            with_cluster_state(records, model, &[])
-        };
-        let exemptions = exemptions | health.bounds.progress_exemption();
-        let is_in_time = now_ns - since_ns < ELECTIONS_MAX * health.bounds.election_ns;
-        findings.require_unless(Invariant::QuorumCommits, exemptions, is_in_time, records);
+        if let Some(mut stall) = model.stalled().quorum {
+            stall.exemptions = stall.exemptions | health.bounds.progress_exemption();
+            judge(stall, deadline(stall), now_ns, model, findings, || {
+                let members = Vec::from_iter(health.quorum.members.keys().map(|id| id.0));
+                let reason = if members.is_empty() {
+                    "a healthy quorum followed the leader".into()
+                } else {
+                    format!("the voters {members:?} were a healthy quorum")
+                };
+                describe_gap(stall.since_ns, now_ns, &reason)
+            });
+        }
+        for (&id, &(mut stall)) in &model.stalled().learners {
+            stall.exemptions = stall.exemptions
+                | health.bounds.timing_exemption()
+                | findings.outside(Scope::FaultModel);
+            judge(stall, deadline(stall), now_ns, model, findings, || {
+                model.source(id, now_ns).cite(format!(
+                    "has not caught up, although it and its leader have been healthy since {}",
+                    seconds(health.learners.all[&id].since_ns)
+                ))
+            });
+        }
     }
+}
 
+fn judge(
+    stall: Stall,
+    deadline: Deadline,
+    now_ns: u64,
+    model: &ClusterModel,
+    findings: &mut Findings,
+    describe: impl FnOnce() -> Evidence,
+) {
+    let is_in_time = now_ns < deadline.due_ns();
+    if !is_in_time && stall.exemptions == ExemptionSet::NONE {
+        findings.add_overdue_stall(stall.stuck);
+    }
+    findings.require_unless(
+        Invariant::QuorumCommits,
+        stall.exemptions,
+        is_in_time,
+        || {
+            let records = vec![
+                describe(),
+                Evidence::stall(stall.since_ns),
+                deadline.explain(),
+            ];
+            with_cluster_state(records, model, &[])
+        },
+    );
+}
+
+fn describe_gap(from_ns: u64, to_ns: u64, although: &str) -> Evidence {
+    let [from, to] = [from_ns, to_ns].map(seconds);
+    format!("from {from} to {to} nothing was committed, although {although}").into()
+}
+
+impl QuorumCommits {
     fn check_slow_network(
         &self,
         now_ns: u64,
@@ -108,15 +131,14 @@ impl QuorumCommits {
                 "a request on the usual network",
                 model.health().bounds.request_ns,
             );
-        findings.require(Invariant::QuorumCommits, now_ns < deadline.due_ns(), || {
-            let what = format!(
-                "from {} to {} nothing was committed, although round trips took at most {}",
-                seconds(since_ns),
-                seconds(now_ns),
-                seconds(period.round_trip_ns)
-            );
-            let records = vec![what.into(), Evidence::stall(since_ns), deadline.explain()];
-            with_cluster_state(records, model, &[])
+        let stall = Stall {
+            stuck: Stuck::Quorum,
+            since_ns,
+            exemptions: ExemptionSet::NONE,
+        };
+        judge(stall, deadline, now_ns, model, findings, || {
+            let reason = format!("round trips took at most {}", seconds(period.round_trip_ns));
+            describe_gap(since_ns, now_ns, &reason)
         });
     }
 }
@@ -125,9 +147,12 @@ impl QuorumCommits {
 mod tests {
     use super::*;
     use crate::checks::testing::*;
+    use crate::model::observation::Fact;
     use crate::setup::exemption::Exemption;
     use gamekeeper_core::base::event::Role;
-    use gamekeeper_core::base::{DiskDone, DiskToken, DiskValue, Event, ServerId, Zxid};
+    use gamekeeper_core::base::{
+        DiskDone, DiskToken, DiskValue, Event, Limit, Offender, ServerId, Zxid,
+    };
     use gamekeeper_core::replication::zab::message::Message;
     use gamekeeper_core::server::Input;
     use gamekeeper_runner::nemesis::LinkFault;
@@ -288,12 +313,24 @@ mod tests {
     }
 
     #[test]
-    fn ensemble_must_commit_after_a_divergence() {
+    fn only_an_overdue_stall_begins_the_recovery_test() {
+        let overdue = |script: Script| script.findings().overdue_stall();
+        assert_eq!(overdue(synchronises(true, receive_chunk)), None);
+        assert_eq!(
+            overdue(synchronises(false, receive_chunk)),
+            Some(Stuck::Quorum)
+        );
+        assert_eq!(overdue(rejoins(|_| ())), Some(Stuck::Learner));
+        let has_fault = |script: &mut Script| script.machine(2).works = false;
+        assert_eq!(overdue(rejoins(has_fault)), None);
+    }
+
+    #[test]
+    fn nothing_is_due_during_the_recovery_test() {
         let mut script = Script::checking(Invariant::QuorumCommits);
-        script.report(Fact::WroteAfterDivergence {
-            has_committed: false,
-        });
-        script.assert_violates(Invariant::QuorumCommits);
+        script.report(Fact::RecoveryTestBegan(&Default::default()));
+        script.wait_s(600);
+        script.assert_exempt(Invariant::QuorumCommits, Exemption::RecoveryTest);
     }
 
     #[test]
@@ -342,5 +379,58 @@ mod tests {
         ] {
             script.assert_exempt(Invariant::QuorumCommits, Exemption::NoHealthyQuorum);
         }
+    }
+
+    /// Server 2 begins to synchronise but never serves, and `progress` happens every 10 s.
+    fn rejoins(progress: impl Fn(&mut Script)) -> Script {
+        let mut script = Script::checking(Invariant::QuorumCommits);
+        script.restart(1, |config, _| config.zab.limits.sync_backlog_bytes = 1);
+        script.elect(1, 1, &[3]);
+        script.open_session(1, SESSION, 30_000);
+        script.event(2, Event::Role(Role::Looking));
+        script.link(2, 1);
+        begin_snapshot(&mut script);
+        for _ in 0..60 {
+            progress(&mut script);
+            script.wait_s(10);
+        }
+        script
+    }
+
+    fn begin_snapshot(script: &mut Script) {
+        script.receive(2, 1, &Message::SnapBegin { zxid: z(1, 1) });
+    }
+
+    #[test]
+    fn transfer_to_a_learner_may_be_long_but_may_not_stall_or_repeat() {
+        let chunk = Message::SnapChunk(vec![0].into());
+        rejoins(|script| script.receive(2, 1, &chunk)).assert_holds(Invariant::QuorumCommits);
+        rejoins(|_| ()).assert_violates(Invariant::QuorumCommits);
+        rejoins(begin_snapshot).assert_violates(Invariant::QuorumCommits);
+    }
+
+    #[test]
+    fn learner_with_a_fault_is_exempt() {
+        rejoins(|script| script.machine(2).works = false)
+            .assert_exempt(Invariant::QuorumCommits, Exemption::Unavailable);
+    }
+
+    #[test]
+    fn overload_restarts_the_deadline() {
+        let dropped = [Limit::LearnerBacklog.exceeded_by(Offender::Peer(ServerId(2)))];
+        rejoins(|script| script.emit(1, &dropped)).assert_holds(Invariant::QuorumCommits);
+    }
+
+    #[test]
+    fn operator_is_an_excuse_only_while_an_action_may_keep_the_server_out() {
+        let during_action = |moving| {
+            rejoins(|script| {
+                script.world.is_operator_busy = true;
+                script.deploy(|deployment| deployment.moving = moving);
+            })
+        };
+        during_action(None).assert_violates(Invariant::QuorumCommits);
+        during_action(Some(ServerId(2)))
+            .assert_exempt(Invariant::QuorumCommits, Exemption::OperatorAction);
     }
 }

@@ -52,7 +52,7 @@ impl<'a> ClientView<'a> {
             lost: model.lost_connections(),
             log: model.log(),
             model,
-            end_ns: faults_end_ns(scenario),
+            end_ns: faults_end_ns(model),
             rollback: Exemption::DiskRollback.when(leaves_fault_model),
         })
     }
@@ -121,8 +121,12 @@ impl<'a> ClientView<'a> {
 }
 
 /// The end of an episode's fault phase. The conductor then stops and starts servers outside of the plan.
-pub fn faults_end_ns(scenario: &Scenario) -> u64 {
-    (scenario.phases.warmup_ms + scenario.phases.faults_ms) * NS_PER_MS
+pub fn faults_end_ns(model: &ClusterModel) -> u64 {
+    let phases = model.scenario().phases;
+    let planned_ns = (phases.warmup_ms + phases.faults_ms) * NS_PER_MS;
+    model
+        .recovery_test()
+        .map_or(planned_ns, |test| test.began_ns)
 }
 
 /// The causes that may affect a client at `at_ns`, if it needs `notice_ms` to notice a dead

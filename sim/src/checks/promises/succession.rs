@@ -109,7 +109,7 @@ impl Transfer {
             is_spared(self.from) && is_spared(self.to) && model.health().quorum.is_met(is_spared);
         Exemption::OverlappingFaults.when(!is_supported)
             | Exemption::LaterEpoch.when(epoch.0 > self.epoch.0 + 1)
-            | Exemption::AfterFaults.when(now_ns >= faults_end_ns(model.scenario()))
+            | Exemption::AfterFaults.when(now_ns >= faults_end_ns(model))
             | Exemption::AbandonedTransfer.when(!self.has_handed_over)
     }
 }

@@ -115,7 +115,7 @@ impl Failover {
             | Exemption::TooFewVoters.when(failure.voters.len() < 3)
             | Exemption::RecentFault
                 .when(!voters.iter().any(completes_quorum) || !voters.iter().all(is_ready))
-            | Exemption::AfterFaults.when(failure.start_ns >= faults_end_ns(scenario))
+            | Exemption::AfterFaults.when(failure.start_ns >= faults_end_ns(model))
     }
 
     /// True if a voter follows the leader again, and has applied what it missed until `recovered_ns`.
@@ -149,7 +149,7 @@ impl Failover {
         if is_in_time && !has_committed && !is_disturbed {
             return false;
         }
-        let healed_ns = failure.healed_ns.min(faults_end_ns(model.scenario()));
+        let healed_ns = failure.healed_ns.min(faults_end_ns(model));
         let exemptions = Exemption::OverlappingFaults.when(is_disturbed)
             | Exemption::ShortFault.when(!is_in_time && healed_ns <= deadline_ns);
         findings.require_unless(Invariant::TimelyFailover, exemptions, is_in_time, || {

@@ -3,7 +3,7 @@
 use super::builders::*;
 use super::fakes::{FakeDisk, FakeServer};
 use crate::checks::check::Registration;
-use crate::checks::findings::Violation;
+use crate::checks::findings::{Findings, Violation};
 use crate::checks::invariant::Invariant;
 use crate::checks::pipeline::Pipeline;
 use crate::model::client_history::ClientConnections;
@@ -488,8 +488,12 @@ impl Script {
         String::from_utf8(self.pipeline.take_event_log().unwrap()).unwrap()
     }
 
+    pub fn findings(&self) -> &Findings {
+        self.pipeline.findings()
+    }
+
     pub fn violation(&self) -> Option<&Violation> {
-        let findings = self.pipeline.findings();
+        let findings = self.findings();
         findings.broken_rule().or(findings.missed_service_level())
     }
 

@@ -6,6 +6,7 @@
 
 mod full_disk;
 mod incident;
+mod recovery_test;
 mod waiting;
 
 use super::commands::{Commands, Signal};
@@ -67,6 +68,7 @@ pub(super) struct Conductor {
     operator: Operator,
     triggers: TriggerEvents,
     waits: Arc<Mutex<PlanWaits>>,
+    is_in_fault_phase: bool,
     /// Whether a stall can still postpone the plan.
     may_wait: bool,
     /// The server for which the plan is waiting.
@@ -131,6 +133,7 @@ impl Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
             triggers: builder.triggers.clone(),
             waits: builder.waits.clone(),
+            is_in_fault_phase: true,
             may_wait: scenario.settings.faults_wait,
             awaited: None,
             builder: builder.clone(),
@@ -170,16 +173,22 @@ impl Conductor {
         for spare in &self.servers[self.scenario.cluster.members().into()..] {
             self.world.crash(*spare);
         }
-        loop {
+        while self.is_in_fault_phase {
             let end_ns = self.faults_end_ns();
             self.run_until(end_ns).await;
-            if self.faults_end_ns() == end_ns {
-                break;
-            }
+            self.is_in_fault_phase &= self.faults_end_ns() != end_ns;
         }
         self.may_wait = false;
         self.awaited = None;
         if self.stream.has_broken_rule() {
+            return;
+        }
+        if self.spared().is_some() {
+            // The phases below inject further faults, which could end the stall.
+            if let Some(survivors) = self.heal().await {
+                self.converge(&survivors).await;
+                self.inspect_final_state(&survivors).await;
+            }
             return;
         }
         if !self.run_incident().await {
@@ -207,11 +216,7 @@ impl Conductor {
         {
             self.converge_full_disk(full_disk, &survivors).await;
         }
-        if !self.has_failed() {
-            self.await_expiry().await;
-            self.do_final_reads(&survivors).await;
-            self.inspect_disks(&survivors).await;
-        }
+        self.inspect_final_state(&survivors).await;
         if self.scenario.settings.operator.recover && !self.has_failed() {
             self.lose_majority(&survivors).await;
         }
@@ -228,6 +233,14 @@ impl Conductor {
                 let mut phase = DivergencePhase::new(self.builder.clone(), &self.servers);
                 phase.run(&path).await;
             }
+        }
+    }
+
+    async fn inspect_final_state(&mut self, survivors: &[ServerId]) {
+        if !self.has_failed() {
+            self.await_expiry().await;
+            self.do_final_reads(survivors).await;
+            self.inspect_disks(survivors).await;
         }
     }
 
@@ -301,7 +314,10 @@ impl Conductor {
             let deadline_ns = self.converge_deadline("the end of the faults").due_ns();
             self.run_until_done(deadline_ns, has_bootstrapped).await;
         }
-        let running = self.nemesis.heal(&mut self.injector);
+        let running = match self.spared() {
+            Some(spared) => self.nemesis.heal_sparing(&spared, &mut self.injector),
+            None => self.nemesis.heal(&mut self.injector),
+        };
         self.injector.heal();
         let desired = self.stream.model().deployment().desired.clone();
         Some(
@@ -378,7 +394,7 @@ impl Conductor {
             .plus_ms("`phases.recovery_ms`", self.scenario.phases.recovery_ms)
     }
 
-    /// Runs until a point in virtual time, or until a rule is broken.
+    /// Runs until a point in virtual time, or until a rule is broken or the recovery test begins.
     async fn run_until(&mut self, end_ns: u64) {
         loop {
             self.forward_signals();
@@ -402,6 +418,10 @@ impl Conductor {
                     next_ns = next_ns.min(pending.due_ns);
                 }
                 self.tick(retransmissions);
+            }
+            if self.is_in_fault_phase && self.try_begin_recovery_test(now_ns) {
+                self.is_in_fault_phase = false;
+                return;
             }
             if let Some(review_ns) = self.review_stalls(now_ns) {
                 next_ns = next_ns.min(review_ns);

@@ -1,8 +1,8 @@
 //! Postpones the plan while a healthy quorum or learner makes no progress.
 //!
 //! Without this, the next fault of a storm heals a stuck server long before the deadline of
-//! `QuorumCommits` or `LearnerCatchesUp`. The plan is postponed in short steps, so that the nemesis, the
-//! operator and the checks all keep using virtual time.
+//! `QuorumCommits`. The plan is postponed in short steps, so that the nemesis, the operator
+//! and the checks all keep using virtual time.
 
 use super::Conductor;
 use crate::model::cluster::ClusterModel;
@@ -14,7 +14,7 @@ use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_world::lock;
 
-/// The longest wait for one stall, in bounds on an election. Both deadlines are shorter.
+/// The longest wait for one stall, in bounds on an election. Its deadline is shorter.
 const STALL_ELECTIONS_MAX: u64 = 3;
 /// The same for all stalls together, so that the run of an overloaded ensemble ends.
 const TOTAL_ELECTIONS_MAX: u64 = 12;
@@ -81,7 +81,7 @@ impl Conductor {
 }
 
 /// Returns the stalls that must end, each with its learner, or else the leader or a running server.
-fn find_stalls(model: &ClusterModel) -> Vec<(ServerId, Stall)> {
+pub(super) fn find_stalls(model: &ClusterModel) -> Vec<(ServerId, Stall)> {
     // Longer faults would turn a slow network into a partitioned one.
     if model.health().slow_network.period.is_some() {
         return Vec::new();
