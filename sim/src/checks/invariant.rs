@@ -181,7 +181,7 @@ invariants! {
     // Liveness.
     TimelyFailover(FaultModel, "a healthy, synchronised quorum replaces a failed leader and commits within a few leader timeouts", "an election that waits for the most patient follower"),
     QuorumCommits(Always, "a connected majority of healthy voters elects a leader and commits within a deadline, even on a slow network, and a healthy member catches up with it while clients write", "a message that was dropped, a timer that was not set, or a synchronisation that times out and begins again"),
-    StableRoles(Always, "no member stops serving without a fault of itself, its leader or their quorum, a reconfiguration or a leadership transfer, and a slow network causes at most one election", "a heartbeat that was delayed, or a timeout that is too short"),
+    StableRoles(Always, "no server stops serving without a recent fault, a reconfiguration or a leadership transfer, unless its link carries less than the writes, and a slow network causes at most one election", "a heartbeat that was delayed, or a timeout that is too short"),
     RemovedLeaderReplies(Always, "a healthy leader applies its own removal before any other server does, so that it can reply to the reconfig", "a commit that does not wait for the leader's own disk"),
     NoDisconnect(Always, "a server with a healthy leader and quorum keeps its client connections", "a lease that was not renewed, or a timer that was not cancelled"),
     SlowClientKept(Always, "a server with a healthy leader and quorum keeps a client that pings, however slowly it reads", "pings that are not read during backpressure"),

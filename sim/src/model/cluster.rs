@@ -281,18 +281,6 @@ impl ClusterModel {
         self.recovery_test.as_ref()
     }
 
-    /// True if, at the latest tick, two servers and the link between them had no fault. A disk that
-    /// is nearly full counts as one, because it delays the log.
-    pub fn is_healthy_pair(&self, a: ServerId, b: ServerId) -> bool {
-        let is_healthy = |id: ServerId| {
-            self.health.availability.servers[&id]
-                .healthy_since
-                .is_some()
-                && !self.servers[id].process.io.is_limited()
-        };
-        is_healthy(a) && is_healthy(b) && self.health.machines.are_linked(a, b)
-    }
-
     pub fn causes(&self) -> &[Cause] {
         self.causes.all()
     }

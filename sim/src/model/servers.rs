@@ -112,7 +112,11 @@ impl Servers {
                 if let Some(learner) = dropped_learner(output) {
                     let backlog = log.bytes_after(server.process.sync.last_sent_to(learner));
                     let bytes_max = server.process.config().zab.limits.sync_backlog_bytes;
-                    self[learner].process.sync.overloads += u64::from(backlog > Some(bytes_max));
+                    if backlog > Some(bytes_max) {
+                        let sync = &mut self[learner].process.sync;
+                        sync.overloads += 1;
+                        sync.overloaded_ns = Some(by.at_ns);
+                    }
                 }
             }
             _ => {}

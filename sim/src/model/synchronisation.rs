@@ -21,6 +21,8 @@ pub struct Synchronisation {
     attempts_ns: Vec<Range<u64>>,
     /// How often the writes have exceeded a leader's backlog limit for this learner.
     pub overloads: u64,
+    /// When that last happened.
+    pub overloaded_ns: Option<u64>,
     /// A synchronisation has begun, and the history is not durable yet.
     pub is_behind: bool,
     /// The end of that history, once the leader has announced it.

@@ -69,8 +69,6 @@ pub enum Exemption {
     RecentFault,
     /// The operator has yet to add the server, to correct a file or to free a disk.
     OperatorAction,
-    /// A reconfiguration, a transfer or an exhausted zxid counter changes roles, or the server is no member.
-    PlannedRoleChange,
     /// A server has promised a later epoch than the leader's, so it can rejoin only after an election.
     LaterEpoch,
     /// A leader that is unhealthy, or whose disk lags, need not apply its own removal first.

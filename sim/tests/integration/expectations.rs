@@ -5,6 +5,7 @@ use gamekeeper_reports::rundir::{EXPECTATION, Outcome, Verdict};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioError, ScenarioFile};
+use gamekeeper_testing::size;
 use std::fs;
 use std::path::Path;
 
@@ -187,6 +188,22 @@ fn the_example_fails_as_printed_and_holds_after_the_change() {
     }
     let report = changed.print("", "");
     assert!(BOOK.contains(&find_figures(&report)), "{report}");
+}
+
+#[test]
+fn guarantees_that_no_invariant_checks_meet_their_expectations() {
+    for entry in fs::read_dir(Path::new(ROOT).join("scenarios/guarantees")).unwrap() {
+        let path = entry.unwrap().path();
+        let file = ScenarioFile::parse(&fs::read_to_string(&path).unwrap()).unwrap();
+        for seed in 0..size(1, 8) {
+            let system = Gamekeeper::default();
+            let scenario = file.resolve(&system, Some(seed), None).unwrap();
+            let outcome = system.run(&scenario, Keep::Outcome).outcome;
+            let name = path.display();
+            assert_eq!(outcome.verdict, Verdict::Valid, "seed {seed} of {name}");
+            assert!(outcome.skipped.is_empty(), "{name}: {:?}", outcome.skipped);
+        }
+    }
 }
 
 /// An expectation is no guarantee, so a fresh seed could miss it without a bug.

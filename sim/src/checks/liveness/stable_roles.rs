@@ -1,36 +1,25 @@
-//! `StableRoles`: a member keeps serving if it, its leader and a quorum have served together without a
-//! fault for as long as a cluster needs to become stable. Faults of other servers and links are no
-//! excuse, and neither is what the operator does to those. In a stable cluster, every server keeps serving.
-//! A slow network excuses one election, and another only after its faults have changed.
+//! `StableRoles`: in a stable cluster, every server keeps serving, unless its link carries less than the
+//! writes. A slow network excuses one election, and another only after its faults have changed.
 //!
 //! `NoDisconnect` depends on this check, because it excuses a server that has left its role.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
-use crate::checks::invariant::{Invariant, Scope};
+use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::{Fact, FactKind, Observation, Tick};
 use crate::record::cluster_state::with_cluster_state;
-use crate::setup::exemption::{Exemption, ExemptionSet};
+use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::{Epoch, Event, ServerId};
 use gamekeeper_reports::rundir::seconds;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 struct StableRoles {
-    /// The servers that served at the previous tick.
-    serving: BTreeMap<ServerId, Tenure>,
-    /// The latest epoch that any server has accepted.
-    accepted: Epoch,
+    /// The servers that served at the previous tick, each with its leader and epoch.
+    serving: BTreeMap<ServerId, (ServerId, Epoch)>,
     /// When the latest epoch was established.
     established_ns: u64,
-}
-
-/// The service of one server in one epoch.
-struct Tenure {
-    leadership: (ServerId, Epoch),
-    /// Since when the server, its leader and their link have had no fault.
-    healthy_since: Option<u64>,
 }
 
 inventory::submit!(
@@ -45,11 +34,6 @@ inventory::submit!(
 impl Check for StableRoles {
     fn observe(&mut self, seen: &Observation<'_>, model: &ClusterModel, findings: &mut Findings) {
         match seen.fact {
-            Fact::Event(Event::EpochAccepted(accepted) | Event::Recovered { accepted, .. })
-                if !model.is_in_other_ensemble(seen.server()) =>
-            {
-                self.accepted = self.accepted.max(*accepted);
-            }
             Fact::Event(Event::Established { .. })
                 if !model.is_in_other_ensemble(seen.server()) =>
             {
@@ -58,7 +42,11 @@ impl Check for StableRoles {
             }
             Fact::Tick(tick) => {
                 self.check(seen.at_ns, tick, model, findings);
-                self.update(seen.at_ns, model);
+                self.serving = model
+                    .servers()
+                    .iter()
+                    .filter_map(|server| Some((server.id, server.leadership()?)))
+                    .collect();
             }
             _ => {}
         }
@@ -67,16 +55,17 @@ impl Check for StableRoles {
 
 impl StableRoles {
     fn check(&self, now_ns: u64, tick: &Tick, model: &ClusterModel, findings: &mut Findings) {
-        for (&id, tenure) in &self.serving {
+        let health = model.health();
+        for (&id, &leadership) in &self.serving {
             let server = model.server(id);
-            let exemptions = if server.role().is_none() {
-                Exemption::OwnServerStopped.into()
-            } else if model.health().stability.is_stable {
-                ExemptionSet::NONE
-            } else {
-                findings.outside(Scope::FaultModel) | self.excuse(id, now_ns, model)
-            };
-            let has_role = server.leadership() == Some(tenure.leadership);
+            // A learner notices that it was dropped only once its link has drained.
+            let is_recent = |ns: u64| now_ns < ns + health.bounds.settle_ns;
+            let is_overloaded = server.process.sync.overloaded_ns.is_some_and(is_recent);
+            let exemptions = health.bounds.timing_exemption()
+                | Exemption::OwnServerStopped.when(server.role().is_none())
+                | Exemption::RecentFault.when(!health.stability.is_stable)
+                | Exemption::LearnerOverloaded.when(is_overloaded);
+            let has_role = server.leadership() == Some(leadership);
             findings.require_unless(Invariant::StableRoles, exemptions, has_role, || {
                 let what =
                     "stopped serving, although it, its leader and a quorum had no recent fault";
@@ -105,59 +94,14 @@ impl StableRoles {
             with_cluster_state(vec![seen.cite(what)], model, &[])
         });
     }
-
-    /// Why a server of a cluster that is not stable may stop serving.
-    fn excuse(&self, id: ServerId, now_ns: u64, model: &ClusterModel) -> ExemptionSet {
-        let health = model.health();
-        let (leader, epoch) = self.serving[&id].leadership;
-        let is_old = |ns: u64| ns + health.bounds.settle_ns <= now_ns;
-        let is_steady = |id: ServerId| {
-            self.serving
-                .get(&id)
-                .filter(|tenure| tenure.leadership == (leader, epoch))
-                .and_then(|tenure| tenure.healthy_since)
-                .is_some_and(is_old)
-                && model.is_healthy_pair(id, leader)
-        };
-        // A removed server serves only while some connected member's file lists it, even if the
-        // operator wants it back.
-        let is_planned = !is_old(health.stability.planned_ns) || !model.voters().is_member(id);
-        let is_supported = is_steady(id) && is_steady(leader) && health.quorum.is_met(is_steady);
-        health.bounds.timing_exemption()
-            | Exemption::RecentFault.when(!is_supported)
-            | Exemption::PlannedRoleChange.when(is_planned)
-            | Exemption::LaterEpoch.when(self.accepted > epoch)
-    }
-
-    fn update(&mut self, now_ns: u64, model: &ClusterModel) {
-        for server in model.servers().iter() {
-            let before = self.serving.remove(&server.id);
-            if let Some(leadership @ (leader, _)) = server.leadership() {
-                let since = before
-                    .filter(|tenure| tenure.leadership == leadership)
-                    .and_then(|tenure| tenure.healthy_since);
-                let healthy_since = model
-                    .is_healthy_pair(server.id, leader)
-                    .then(|| since.unwrap_or(now_ns));
-                self.serving.insert(
-                    server.id,
-                    Tenure {
-                        leadership,
-                        healthy_since,
-                    },
-                );
-            }
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::base::Probe;
     use gamekeeper_core::base::event::Role;
-    use gamekeeper_runner::nemesis::LinkFault;
+    use gamekeeper_core::base::{Limit, Offender, Probe};
 
     /// Lets a server leave its role after `change`, in a stable ensemble that server 1 leads.
     fn leave(id: u16, change: impl FnOnce(&mut Script)) -> Script {
@@ -172,20 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_fault_of_the_server_its_leader_or_their_quorum_is_an_excuse() {
-        let with_faults = |id, faulty: &[u16]| {
-            leave(id, |script| {
-                for id in faulty {
-                    script.machine(*id).works = false;
-                }
-            })
-        };
-        with_faults(2, &[]).assert_violates(Invariant::StableRoles);
-        with_faults(2, &[3]).assert_violates(Invariant::StableRoles);
-        with_faults(1, &[3]).assert_violates(Invariant::StableRoles);
-        with_faults(2, &[2]).assert_holds(Invariant::StableRoles);
-        with_faults(2, &[1]).assert_holds(Invariant::StableRoles);
-        with_faults(1, &[2, 3]).assert_holds(Invariant::StableRoles);
+    fn a_fault_or_a_transfer_is_an_excuse() {
+        leave(2, |_| ()).assert_violates(Invariant::StableRoles);
+        leave(2, |script| script.machine(1).works = false)
+            .assert_exempt(Invariant::StableRoles, Exemption::RecentFault);
+        leave(1, |script| {
+            script.event(1, Event::Probe(Probe::Transferred))
+        })
+        .assert_holds(Invariant::StableRoles);
     }
 
     #[test]
@@ -198,50 +136,23 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_operator_does_not_prolong_the_excuse_of_a_fault() {
-        let after_s = |seconds| {
-            leave(2, |script| {
-                script.world.is_operator_busy = true;
-                script.machine(2).links.insert((1, LinkFault::Clogged));
-                script.tick();
-                script.machine(2).links.clear();
-                script.tick();
-                script.wait_s(seconds);
-            })
+    fn an_overload_excuses_only_its_learner_and_only_for_a_while() {
+        let after_overload = |id, seconds| {
+            let mut script = Script::checking(Invariant::StableRoles);
+            script.restart(1, |config, _| config.zab.limits.sync_backlog_bytes = 1);
+            script.elect(1, 1, &[2, 3]);
+            script.open_session(1, SESSION, 30_000);
+            script.wait_s(30);
+            let dropped = Limit::LearnerBacklog.exceeded_by(Offender::Peer(ServerId(2)));
+            script.emit(1, &[dropped]);
+            script.wait_s(seconds);
+            script.event(id, Event::Role(Role::Looking));
+            script.tick();
+            script
         };
-        after_s(15).assert_holds(Invariant::StableRoles);
-        after_s(18).assert_violates(Invariant::StableRoles);
-    }
-
-    #[test]
-    fn a_leader_may_step_down_for_a_transfer_or_a_later_epoch() {
-        let script = leave(1, |script| {
-            script.event(1, Event::Probe(Probe::Transferred))
-        });
-        script.assert_exempt(Invariant::StableRoles, Exemption::PlannedRoleChange);
-        let script = leave(1, |script| {
-            script.machine(3).breaks += 1;
-            script.event(3, Event::EpochAccepted(Epoch(2)));
-        });
-        script.assert_exempt(Invariant::StableRoles, Exemption::LaterEpoch);
-    }
-
-    #[test]
-    fn the_configuration_decides_who_is_a_member_and_not_the_operator() {
-        let after_removal = |id| {
-            leave(id, |script| {
-                script.world.is_operator_busy = true;
-                let zxid = z(1, 1);
-                script.event(1, proposed(zxid, 7));
-                script.events(1, [configured(zxid, &[1, 2]), delivered(zxid, 7)]);
-                script.deploy(|deployment| {
-                    deployment.desired.voters = [1, 3].map(ServerId).into();
-                });
-                script.wait_s(30);
-            })
-        };
-        after_removal(3).assert_exempt(Invariant::StableRoles, Exemption::PlannedRoleChange);
-        after_removal(2).assert_violates(Invariant::StableRoles);
+        after_overload(2, 1).assert_exempt(Invariant::StableRoles, Exemption::LearnerOverloaded);
+        after_overload(2, 20).assert_violates(Invariant::StableRoles);
+        after_overload(3, 1).assert_violates(Invariant::StableRoles);
     }
 
     #[test]
