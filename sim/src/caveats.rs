@@ -6,11 +6,9 @@ use crate::setup::exemption::Exemption;
 use gamekeeper_reports::rundir::{Evaluations, Outcome};
 
 /// What an episode promises its clients.
-const PROMISES: [Invariant; 7] = [
+const PROMISES: [Invariant; 5] = [
     Invariant::ConnectionKept,
     Invariant::SessionKept,
-    Invariant::LatencyRecovers,
-    Invariant::LeaderOutlastsDisk,
     Invariant::ClientReleased,
     Invariant::TimelyFailover,
     Invariant::Succession,

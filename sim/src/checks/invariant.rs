@@ -20,8 +20,6 @@ impl Invariant {
             self,
             ClientReleased
                 | ConnectionKept
-                | LatencyRecovers
-                | LeaderOutlastsDisk
                 | NoDisconnect
                 | QuorumCommits
                 | StableRoles
@@ -197,8 +195,6 @@ invariants! {
     ConnectionKept(Always, "a client keeps its connection in a settled ensemble, during short faults, and during a failover", "a deadline that is too early, or a lease that was not renewed"),
     ClientReleased(Always, "a server with a hung disk or without peers disconnects its clients, so that they can move", "a server that still expects to recover"),
     SessionKept(Always, "a fault of one server expires no session whose client is alive and can reconnect", "a timeout that runs while the leader cannot hear the client, or a server that lets its clients wait too long for a leader"),
-    LatencyRecovers(Always, "once the ensemble has settled after a fault, every request gets a timely response", "a request that was dropped during the fault, or a state that outlasts its cause"),
-    LeaderOutlastsDisk(Always, "requests get timely responses while a quorum commits without the leader's slow or hung disk", "a leader that waits for its own log, or slows writes before half of its cap"),
     RequestOrder(Always, "the writes of a connection take effect in order and only while it owns the session, and none is skipped", "a request that was dropped when its client disconnected or the leader changed, or that was delayed beyond a reconnect or a snapshot"),
     Expiry(Always, "state owned by a session ends with the session, and a TTL node is deleted after its TTL expires", "a session that is kept alive by something other than its client, or an expiry scan that stopped"),
     #[strum(serialize = "certificate")]

@@ -42,7 +42,6 @@ pub struct Committed {
     /// The CRC-32 and the size of its payload.
     pub hash: u32,
     pub bytes: usize,
-    is_configuration: bool,
     txn: Txn,
 }
 
@@ -83,13 +82,6 @@ impl CommittedLog {
         self.commits_during(ns)
             .iter()
             .map(|commit| commit.bytes as u64)
-    }
-
-    /// True if a configuration was committed in this interval.
-    pub fn reconfigures_during(&self, ns: Range<u64>) -> bool {
-        self.commits_during(ns)
-            .iter()
-            .any(|commit| commit.is_configuration)
     }
 
     fn commits_during(&self, ns: Range<u64>) -> &[Committed] {
@@ -203,7 +195,6 @@ impl CommittedLog {
             at_ns,
             hash: commit.hash,
             bytes: commit.bytes,
-            is_configuration: matches!(body, Body::Configuration(_)),
             txn: batch.unwrap_or_else(|| txn_of(header, body)),
         });
     }

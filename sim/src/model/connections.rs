@@ -25,9 +25,6 @@ pub struct PendingRequest {
     pub xid: i32,
     pub op: Option<OpCode>,
     pub arrived_ns: u64,
-    /// Since when it has waited only for the server, and neither for an earlier response of its
-    /// connection nor for its client to read.
-    pub due_since_ns: u64,
 }
 
 pub struct Connection {
@@ -84,19 +81,11 @@ impl Connection {
                 xid: header.xid,
                 op,
                 arrived_ns: now_ns,
-                due_since_ns: now_ns,
             });
         }
     }
 
-    /// Records that something for which the oldest request had to wait has ended.
-    fn unblock(&mut self, now_ns: u64) {
-        if let Some(oldest) = self.pending.front_mut() {
-            oldest.due_since_ns = now_ns;
-        }
-    }
-
-    fn send(&mut self, now_ns: u64, frame: &ServerFrame<'_>) {
+    fn send(&mut self, frame: &ServerFrame<'_>) {
         self.frames_sent += 1;
         let header = if frame.is_notification() {
             None
@@ -110,9 +99,6 @@ impl Connection {
                     .position(|request| request.xid == header.xid)
             })
             .and_then(|index| self.pending.remove(index));
-        if self.answered.is_some() {
-            self.unblock(now_ns);
-        }
         // A client that has already disconnected is granted nothing.
         if let Some(response) = &frame.connect
             && response.timeout_ms > 0
@@ -175,7 +161,7 @@ impl Connections {
                 connection.receive(now_ns, frame);
             }),
             Fact::Response { conn, frame, .. } => {
-                self.update(conn, |connection| connection.send(now_ns, frame));
+                self.update(conn, |connection| connection.send(frame));
                 if frame.connect.is_some()
                     && let Some(grant) = self.get(conn).and_then(|connection| connection.grant)
                 {
@@ -193,11 +179,9 @@ impl Connections {
             Fact::Output(_, &Output::ClientNeedsCapacity { conn, bytes }) => {
                 self.update(conn, |connection| connection.deferred_bytes = Some(bytes))
             }
-            Fact::Input(&Input::ClientScheduled { conn, .. }) => self.update(conn, |connection| {
-                if connection.deferred_bytes.take().is_some() {
-                    connection.unblock(now_ns);
-                }
-            }),
+            Fact::Input(&Input::ClientScheduled { conn, .. }) => {
+                self.update(conn, |connection| connection.deferred_bytes = None)
+            }
             Fact::Output(_, &Output::ClientGate { conn, gated }) => {
                 self.update(conn, |connection| connection.is_gated = gated)
             }

@@ -57,12 +57,6 @@ pub enum Exemption {
     CannotReconnect,
     /// The latencies leave a client too little time to move its session.
     SlowMove,
-    /// A leader must not apply a configuration that its own log lacks.
-    ConfigurationWaits,
-    /// An earlier fault or action may have filled a disk.
-    MayLackSpace,
-    /// The leader's disk lags by half of its cap, so the leader slows writes.
-    LeaderLags,
 
     // A server may stop serving.
     /// A server or a link between servers has had a fault recently.

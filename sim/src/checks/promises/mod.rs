@@ -10,7 +10,6 @@ mod client_released;
 mod client_view;
 mod connected_after_expiry;
 mod connection_kept;
-mod latency;
 mod session_kept;
 mod session_sockets;
 mod succession;

@@ -6,7 +6,7 @@ use crate::model::observation::{Fact, SocketId};
 use crate::scenario::{Kind, Scenario};
 use crate::setup::config::client_ip;
 use gamekeeper_checker::history::{Body, History, Op, Record, Reply, SessionEvent};
-use gamekeeper_core::proto::{ErrorCode, Request};
+use gamekeeper_core::proto::ErrorCode;
 use gamekeeper_core::server::Input;
 use gamekeeper_io::time::NS_PER_MS;
 pub use gamekeeper_runner::nemesis::Injected;
@@ -94,18 +94,6 @@ impl Episode {
         )
     }
 
-    /// Lets the server receive the write, and queue its response.
-    pub fn handle(mut self, during_s: Range<u64>) -> Episode {
-        self.advance_to(during_s.start);
-        let conn = self.script.connect(1, SESSION, TIMEOUT_MS as i32);
-        let request = Request::get_data("/a", false);
-        self.script.request(1, conn, 1, &request, &[]);
-        self.advance_to(during_s.end);
-        self.script
-            .emit(1, &[reply(conn, 1, z(1, 1), ErrorCode::NoNode)]);
-        self
-    }
-
     /// Pauses the server, which may have a response that its socket has not accepted.
     pub fn pause_server(mut self, during_s: Range<u64>, has_unsent: bool) -> Episode {
         self.advance_to(during_s.start);
@@ -137,10 +125,6 @@ impl Episode {
         self.script.report_of(1, Fact::WriterClosed(socket));
         self.script.report_of(1, Fact::ReaderClosed(socket));
         self
-    }
-
-    pub fn time_out(self, at_s: u64) -> Episode {
-        self.record(at_s, Body::Indeterminate { xid: 1 })
     }
 
     pub fn disconnect(self, at_s: u64) -> Episode {
