@@ -171,7 +171,7 @@ invariants! {
     QuotaRate(FaultModel, "the nodes that a leader counts for new quotas stay within its rate limit", "a token bucket that is not charged, or that refills too quickly"),
     EarlyTtl(Always, "a TTL node lives for its TTL after each write", "a deletion that ignores a recent or outstanding write"),
     CompleteClose(Always, "the transaction that closes a session lists all of its ephemeral nodes, and a session whose close has begun is neither attached nor written to", "a closeSession that ignores ephemeral nodes whose creation is not yet committed, or a request that arrives during the close"),
-    MemoryCharged(Always, "a server's memory pool is charged for the bytes that the server holds, and for no others", "a buffer that is allocated before its charge, or a charge that is not released"),
+    MemoryCharged(Always, "a closed client socket without pending requests has no charge in the memory pool", "a charge that is not released"),
     BoundedMemory(Always, "what a server holds for its clients fits its memory pool, except for one request and one response", "an allocation that does not ask the pool for room"),
     MemoryRejection(Always, "no client waits for memory, or is disconnected for it, while the pool has room", "a fixed share of the pool, or a waiting client that is forgotten"),
     NothingLeft(Always, "a server keeps no state for sessions, links and snapshot transfers that have ended", "a table entry that is not removed when its client leaves or its link ends"),

@@ -5,9 +5,9 @@ use super::connections::Connections;
 use super::observation::{Fact, Observation, SocketId};
 use super::views::{AccountView, ProcessSetup};
 use gamekeeper_core::base::ConnId;
-use gamekeeper_core::base::memory::{Usage, Use};
+use gamekeeper_core::base::memory::Usage;
 use gamekeeper_core::proto::OpCode;
-use gamekeeper_core::server::{Input, Output};
+use gamekeeper_core::server::Input;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::net::SocketAddr;
@@ -66,10 +66,6 @@ impl ClientSockets {
                 if let Some(socket) = self.all.get_mut(&socket) {
                     let (_, buffer_bytes_max) = setup.host.read_buffer_bytes;
                     socket.input.read(space, data, buffer_bytes_max);
-                    let connection = socket.conn().and_then(|conn| connections.get(conn));
-                    let may_spill = socket.output.was_blocked
-                        || connection.is_some_and(|connection| connection.is_paused);
-                    socket.input.has_spilled |= may_spill && socket.usage()[Use::Spills] > 0;
                     self.request_bytes_max = self
                         .request_bytes_max
                         .max(socket.input.last_read.allocated_bytes);
@@ -92,18 +88,14 @@ impl ClientSockets {
                     .get(conn)
                     .is_some_and(|connection| connection.is_closed);
                 if !is_discarded {
-                    self.update_conn(conn, |socket| socket.output.stage(frame.bytes.len()));
+                    self.update_conn(conn, |socket| {
+                        socket.output.unsent_bytes += LENGTH_BYTES + frame.bytes.len()
+                    });
                 }
             }
-            Fact::Output(_, &Output::ClientGate { conn, .. }) => {
-                self.update_conn(conn, |socket| socket.output.was_blocked = true)
-            }
-            Fact::SocketWritten {
-                socket,
-                offered,
-                accepted,
-            } => self.update(socket, |socket| {
-                socket.output.write(offered, accepted.len())
+            Fact::SocketWritten { socket, accepted } => self.update(socket, |socket| {
+                let output = &mut socket.output;
+                output.unsent_bytes = output.unsent_bytes.saturating_sub(accepted.len())
             }),
             Fact::ReaderClosed(socket) => {
                 self.update(socket, |socket| socket.input.is_closed = true)
@@ -191,9 +183,6 @@ pub struct SocketInput {
     pub is_reserved: bool,
     /// The last read has found no data.
     pub is_drained: bool,
-    pub has_spilled: bool,
-    /// The most that the read buffer is known to have held.
-    pub buffer_bytes: usize,
     /// The input that the state machine has not received, and its complete frames.
     pub unhandled_bytes: usize,
     pub unhandled_frames: VecDeque<FrameShape>,
@@ -207,8 +196,7 @@ pub struct SocketInput {
 #[derive(Clone, Copy, Default)]
 pub struct LastRead {
     pub allocated_bytes: usize,
-    pub frame: FrameShape,
-    /// The buffer was allocated for exactly that frame: at this read, and before it.
+    /// The buffer was allocated for exactly the incomplete frame: at this read, and before it.
     pub is_reserved: bool,
     pub was_reserved: bool,
 }
@@ -218,11 +206,9 @@ impl SocketInput {
         let allocated_bytes = self.frame.received_bytes + space;
         self.last_read = LastRead {
             allocated_bytes,
-            frame: self.frame.shape(),
             is_reserved: space == self.frame.missing_bytes() && allocated_bytes > buffer_bytes_max,
             was_reserved: self.is_reserved,
         };
-        self.buffer_bytes = self.buffer_bytes.max(allocated_bytes);
         let complete = self.unhandled_frames.len();
         self.frame.advance(data, &mut self.unhandled_frames);
         self.is_reserved = self.last_read.is_reserved && self.unhandled_frames.len() == complete;
@@ -253,27 +239,6 @@ impl SocketInput {
 pub struct SocketOutput {
     pub is_closed: bool,
     pub unsent_bytes: usize,
-    /// The output since nothing was last unsent, and its maximum.
-    pub burst_bytes: usize,
-    pub burst_bytes_max: usize,
-    /// The socket has refused output, or the output has been gated, at some time.
-    was_blocked: bool,
-}
-
-impl SocketOutput {
-    fn stage(&mut self, frame_bytes: usize) {
-        self.unsent_bytes += LENGTH_BYTES + frame_bytes;
-        self.burst_bytes += LENGTH_BYTES + frame_bytes;
-        self.burst_bytes_max = self.burst_bytes_max.max(self.burst_bytes);
-    }
-
-    fn write(&mut self, offered: usize, accepted: usize) {
-        self.was_blocked |= accepted < offered;
-        self.unsent_bytes = self.unsent_bytes.saturating_sub(accepted);
-        if self.unsent_bytes == 0 {
-            self.burst_bytes = 0;
-        }
-    }
 }
 
 /// A frame's length with its header, and its operation if that is known.

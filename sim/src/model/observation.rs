@@ -191,7 +191,6 @@ pub enum Fact<'a> {
     },
     SocketWritten {
         socket: SocketId,
-        offered: usize,
         accepted: &'a [u8],
     },
     ReaderClosed(SocketId),

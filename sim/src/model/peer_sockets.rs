@@ -45,13 +45,9 @@ impl PeerSockets {
             } => {
                 self.all.insert(socket, PeerSocket::default());
             }
-            Fact::SocketWritten {
-                socket,
-                offered,
-                accepted,
-            } => {
+            Fact::SocketWritten { socket, accepted } => {
                 if let Some(socket) = self.all.get_mut(&socket) {
-                    socket.write(offered, accepted);
+                    socket.write(accepted);
                 }
             }
             Fact::WriterClosed(socket) => _ = self.all.remove(&socket),
@@ -81,13 +77,7 @@ impl PeerSockets {
 
 #[derive(Default)]
 pub struct PeerSocket {
-    /// What remained of the last write. More may be queued behind it.
-    pub refused_bytes: usize,
-    /// The longest *burst*: what the server has offered since the socket last accepted a whole write.
-    pub burst_bytes_max: usize,
     pub stream: LearnerStream,
-    /// The accepted part of the current burst. It stays in the server's buffer until the burst ends.
-    accepted_bytes: usize,
     link: Option<LinkId>,
     hello_bytes: Vec<u8>,
     /// The hello, if it has announced a learner link.
@@ -99,14 +89,7 @@ impl PeerSocket {
         self.hello.is_some_and(|hello| hello.authenticates)
     }
 
-    fn write(&mut self, offered: usize, mut bytes: &[u8]) {
-        self.refused_bytes = offered - bytes.len();
-        self.burst_bytes_max = self.burst_bytes_max.max(self.accepted_bytes + offered);
-        if self.refused_bytes == 0 {
-            self.accepted_bytes = 0;
-        } else {
-            self.accepted_bytes += bytes.len();
-        }
+    fn write(&mut self, mut bytes: &[u8]) {
         if self.hello_bytes.len() < HELLO_BYTES
             && fill(&mut self.hello_bytes, &mut bytes, HELLO_BYTES)
             && let Some(Ok(hello)) = self.hello_bytes.first_chunk().map(Hello::decode)

@@ -197,7 +197,6 @@ impl AsyncWrite for MeteredWrite {
         };
         self.stream.report(Fact::SocketWritten {
             socket: self.socket,
-            offered: data.len(),
             accepted: &data[..accepted],
         });
         polled

@@ -117,7 +117,6 @@ impl Episode {
         self.advance_to(written_s);
         let written = Fact::SocketWritten {
             socket,
-            offered: 1,
             accepted: &[0],
         };
         self.script.report_of(1, written);

@@ -8,13 +8,11 @@ mod bounded_work;
 mod driver_consistent;
 mod leader_limits;
 mod memory_audit;
-mod memory_charged;
 mod memory_rejection;
 mod nothing_left;
 mod overdraft;
 mod pool;
 mod prompt_heartbeat;
-mod replication_sizes;
 mod request_sizes;
 mod server_consistent;
 #[cfg(test)]

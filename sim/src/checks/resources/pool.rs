@@ -9,10 +9,6 @@ use crate::model::process::Process;
 use crate::setup::exemption::Exemption;
 use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::memory::{Usage, Use};
-use std::ops::RangeInclusive;
-
-/// The capacity that an empty output buffer may keep.
-pub const KEPT_OUTPUT_BYTES: usize = 64 << 10;
 
 /// The pool of one process at one moment.
 pub struct Pool<'a> {
@@ -103,9 +99,8 @@ pub struct Allowances {
     pub event_bytes: usize,
     /// The most by which a charge may be rounded down.
     pub rounding_bytes: usize,
-    /// The range of a read buffer that is not reserved for one frame. The minimum is not charged.
+    /// The part of a read buffer that is not charged.
     pub buffer_bytes_min: usize,
-    pub buffer_bytes_max: usize,
     /// The cap on one connection's unread output.
     pub backlog_bytes: usize,
     /// The responses that a connection may get without asking for memory, because a write follows them.
@@ -116,13 +111,12 @@ impl Allowances {
     pub fn of(process: &Process) -> Allowances {
         let limits = &process.config().zab.limits;
         let host = &process.setup().host;
-        let (buffer_bytes_min, buffer_bytes_max) = host.read_buffer_bytes;
+        let (buffer_bytes_min, _) = host.read_buffer_bytes;
         Allowances {
             pool_bytes: limits.budget_bytes,
             event_bytes: limits.watches.log_bytes as usize,
             rounding_bytes: (limits.budget_bytes / 4096).min(4096),
             buffer_bytes_min,
-            buffer_bytes_max,
             backlog_bytes: host.client_backlog_bytes_max,
             unasked_output_bytes: host.client_backlog_bytes_max / 8,
         }
@@ -171,33 +165,6 @@ pub fn is_reading(socket: &ClientSocket, process: &Process) -> bool {
         && socket
             .conn()
             .is_some_and(|conn| !process.connections[conn].is_closed)
-}
-
-pub fn input_charge(usage: &Usage) -> usize {
-    usage[Use::ReadAhead] + usage[Use::Requests] + usage[Use::Spills]
-}
-
-pub fn output_charge(usage: &Usage) -> usize {
-    usage[Use::Responses] + usage[Use::Overdraft]
-}
-
-/// Describes a charge that is outside of the bounds of what the server holds.
-pub fn find_mischarge(
-    charge: usize,
-    bounds: RangeInclusive<usize>,
-    name: impl Fn() -> String,
-) -> Option<String> {
-    let held = if charge < *bounds.start() {
-        format!("at least {}", bounds.start())
-    } else if charge > *bounds.end() {
-        format!("at most {}", bounds.end())
-    } else {
-        return None;
-    };
-    Some(format!(
-        "charges {charge} bytes for {}, but holds {held}",
-        name()
-    ))
 }
 
 /// [`Findings::forbid`] for a rule of the pool, none of which binds a process that is stopping.

@@ -119,15 +119,7 @@ mod tests {
         let socket = SocketId(0);
         let write = |script: &mut Script, bytes: &[u8]| {
             for accepted in bytes.chunks(7) {
-                let offered = accepted.len();
-                script.report_of(
-                    1,
-                    Fact::SocketWritten {
-                        socket,
-                        offered,
-                        accepted,
-                    },
-                );
+                script.report_of(1, Fact::SocketWritten { socket, accepted });
             }
         };
         script.report_of(

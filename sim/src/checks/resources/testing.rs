@@ -54,7 +54,6 @@ pub fn response(conn: ConnId, bytes: usize) -> Output {
 pub fn write_socket(script: &mut Script, conn: ConnId, bytes: usize) {
     let written = Fact::SocketWritten {
         socket: SocketId(conn.0),
-        offered: bytes,
         accepted: &vec![0; bytes],
     };
     script.report_of(1, written);

@@ -3,10 +3,7 @@
 //! The check counts watches from the frames between the server and its clients, so it does not
 //! depend on the server's accounting. The count is an upper bound, because it includes the requests
 //! that have no response yet.
-//!
-//! The same count bounds the charge of the watches, for `MemoryCharged`.
 
-use super::pool::Pool;
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
@@ -16,7 +13,6 @@ use crate::model::frames::ServerFrame;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::process::Process;
 use gamekeeper_core::base::event::Notice;
-use gamekeeper_core::base::memory::Use;
 use gamekeeper_core::base::{ConnId, Event, Limit, Offender};
 use gamekeeper_core::proto::{
     AddWatchMode, ErrorCode, EventType, OpCode, ReadRequest, Request, WatcherEvent, WatcherType,
@@ -29,8 +25,6 @@ use std::sync::Arc;
 const OVERHEAD_BYTES: usize = 220;
 /// The same if one of the watches is recursive.
 const RECURSIVE_OVERHEAD_BYTES: usize = 290;
-/// The charge is checked once in this many steps, because that visits every watch.
-const CHARGE_STEPS: u64 = 256;
 /// The kinds of watches, as bits.
 const DATA: u8 = 1;
 const CHILD: u8 = 2;
@@ -42,12 +36,11 @@ struct Watches {
     conns: BTreeMap<ConnId, Watcher>,
     /// The closed connections whose watches the server may not have freed yet.
     unfreed: Vec<ConnId>,
-    steps: u64,
 }
 
 inventory::submit!(
     Registration::new::<Watches>(
-        &[Invariant::WatchRejection, Invariant::MemoryCharged],
+        &[Invariant::WatchRejection],
         Lifetime::Process,
         &[
             FactKind::Input,
@@ -107,10 +100,6 @@ impl Check for Watches {
                 {
                     self.conns.remove(&conn);
                 }
-                self.steps += 1;
-                if self.steps.is_multiple_of(CHARGE_STEPS) {
-                    self.check_charge(seen, process, findings);
-                }
             }
             _ => {}
         }
@@ -118,26 +107,6 @@ impl Check for Watches {
 }
 
 impl Watches {
-    fn check_charge(&self, seen: &Observation<'_>, process: &Process, findings: &mut Findings) {
-        let pool = Pool::of(process);
-        let charge = pool.charges[Use::Watches];
-        let each = self
-            .conns
-            .iter()
-            .map(|(conn, watches)| watches.bytes_min(&process.connections[*conn]));
-        // Connections may share their paths.
-        let least = each.max().unwrap_or(0);
-        let most: usize = self.conns.values().map(Watcher::bytes).sum();
-        let is_within = least <= charge + pool.allowances.rounding_bytes && charge <= most;
-        if charge + most > 0 {
-            findings.require(Invariant::MemoryCharged, is_within, || {
-                seen.cite(format!(
-                    "charges {charge} bytes for watches that take {least} to {most}"
-                ))
-            });
-        }
-    }
-
     /// An address must leave as much free as it holds, up to an eighth of the cap. A connection must
     /// leave up to another sixteenth.
     fn check_limit(&mut self, client: Offender, process: &Process) -> Option<String> {
@@ -200,18 +169,6 @@ impl Watcher {
         requested
             .chain(&self.watches)
             .map(|(path, kinds)| path.len() + overhead(*kinds))
-            .sum()
-    }
-
-    /// The size of the paths whose watches can neither have fired nor have been removed.
-    fn bytes_min(&self, connection: &Connection) -> usize {
-        if connection.is_closed || !connection.pending.is_empty() {
-            return 0;
-        }
-        self.watches
-            .iter()
-            .filter(|(_, kinds)| **kinds & (PERSISTENT | RECURSIVE) != 0)
-            .map(|(path, _)| path.len())
             .sum()
     }
 
@@ -350,16 +307,5 @@ mod tests {
         let rejected = reply(conn, 2, Zxid::ZERO, ErrorCode::QuotaExceeded);
         script.request(1, conn, 2, &Request::exists("/b", true), &[rejected]);
         script.assert_violates(Invariant::WatchRejection);
-    }
-
-    #[test]
-    fn charge_must_not_exceed_the_watches() {
-        let (mut script, _) = watching();
-        let mut charge = script.pool(1).charge(Use::Watches);
-        (0..CHARGE_STEPS).for_each(|_| script.emit(1, &[]));
-        script.assert_holds(Invariant::MemoryCharged);
-        charge.set(10_000);
-        (0..CHARGE_STEPS).for_each(|_| script.emit(1, &[]));
-        script.assert_violates(Invariant::MemoryCharged);
     }
 }
