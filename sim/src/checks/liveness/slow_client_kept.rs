@@ -75,7 +75,6 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use crate::setup::exemption::Exemption;
-    use gamekeeper_core::server::Output;
     use gamekeeper_io::time::NS_PER_S;
     use gamekeeper_workload::PingingSession;
 

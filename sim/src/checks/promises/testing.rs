@@ -111,6 +111,8 @@ impl Episode {
     /// Lets the server end the client's connection, write to its socket, and release that socket.
     pub fn close(mut self, closed_s: u64, written_s: u64, released_s: u64) -> Episode {
         let conn = self.script.connect(1, SESSION, TIMEOUT_MS as i32);
+        // The client sees its connection only after the server has granted it.
+        self.history.records[0].time = self.script.now_ns();
         let socket = SocketId(conn.0);
         self.advance_to(closed_s);
         self.script.step(1, Input::ClientClosed { conn }, &[]);

@@ -47,7 +47,6 @@ mod tests {
     use super::*;
     use crate::checks::sessions::testing::*;
     use crate::checks::testing::*;
-    use gamekeeper_core::server::Output;
 
     #[test]
     fn a_server_closes_its_read_only_connections_before_it_follows() {
