@@ -54,8 +54,17 @@ is_place_of_log() {
     # This file names the directory in which the log was last.
     ! has_data /datalog && grep -qsxF "$own" "$own"/expected-log{,.copy}
   else
-    [[ ! -e $1/version-2 && -z $(ls -A /datalog 2> /dev/null) && $(lifetime_of "$own") -gt $(lifetime_of /datalog) ]]
+    [[ -z $(ls -A /datalog 2> /dev/null) && $(lifetime_of "$own") -gt $(lifetime_of /datalog) ]] || return
+    # ZooKeeper's log may be in a /datalog that is not mounted, and the server must notice that it is missing.
+    [ ! -e "$1/version-2" ] || has_held_log "$1"
   fi
+}
+
+# DATA_DIR: true if its version-2 has a log, as an export does, or if a directory that a restore has moved aside had
+# its log there.
+has_held_log() {
+  [[ -n $(find "$1/version-2/" -maxdepth 1 -name 'log.*' -print -quit 2> /dev/null) ||
+    -n $(find "$1/" -type f -name 'expected-log*' -exec grep -qxF "$1/gamekeeper" {} \; -print -quit 2> /dev/null) ]]
 }
 
 # KEY VALUE [DEFAULT]: prints a line of zoo.cfg, unless ZOO_CFG_EXTRA overrides it.

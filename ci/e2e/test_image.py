@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import tempfile
 import time
@@ -15,7 +16,7 @@ import time
 import pytest
 import yaml
 
-from .ensemble import GAMEKEEPER, find_cargo_output
+from .ensemble import GAMEKEEPER, find_cargo_output, wait_until
 
 pytestmark = pytest.mark.weekly
 
@@ -170,6 +171,15 @@ def test_commands_find_the_log_in_the_data_volume(host, volumes):
     assert Container(host, volumes, command=["sh", "-c", "exec zkServer.sh start-foreground"]).has_write()
 
 
+@pytest.mark.parametrize("source", ["", "--from /data/version-2"])
+def test_a_restore_beside_an_export_keeps_the_log_in_the_data_volume(host, source):
+    Container(host, ["/data"]).write_and_stop()
+    Container(host, ["/data"], command=["gamekeeper", "export", "/conf/zoo.cfg"]).output()
+    (host.volume("/data") / "gamekeeper").rename(host.volume("/data") / "before")
+    Container(host, ["/data"], command=["gamekeeper", "import", "/conf/zoo.cfg", *source.split()]).output()
+    assert Container(host, ["/data"]).has_write()
+
+
 @pytest.mark.parametrize("script", ["java.env", "zookeeper-env.sh"])
 @pytest.mark.parametrize("user, expected", [("0:0", "1000:1000"), ("4711:4712", "4711:4712")])
 def test_root_runs_a_script_of_the_server_user_as_that_user(host, script, user, expected):
@@ -277,3 +287,11 @@ def test_compose_file(host):
         servers.append(Container(host, volumes, service["hostname"], **service["environment"]))
     check = " ".join(service["healthcheck"]["test"][1:])
     assert sorted(server.ready().exec(check) for server in servers) == ["Mode: follower\n"] * 2 + ["Mode: leader\n"]
+
+    book = (pathlib.Path(__file__).parents[2] / "docs/operating/containers.md").read_text()
+    export = re.search(r"docker compose exec zk1 (gamekeeper export .*) &&", book)[1]
+    assert "WARN" not in servers[0].exec(f"backup=/tmp/current; {export}")
+    for server in servers[1:]:
+        server.process.kill()
+    wait_until(lambda: not servers[0].exec(check), "the loss of the quorum")
+    assert "no quorum" in servers[0].exec(f"backup=/tmp/outdated; ! {export}")

@@ -201,6 +201,9 @@ fn stored_data_decides_where_the_log_is() {
     let segment = "data/gamekeeper/log.1";
     let joint = "data/gamekeeper/expected-log=1\nused\nDIR/data/gamekeeper\n";
     let separate = "data/gamekeeper/expected-log=1\nused\nDIR/log/gamekeeper\n";
+    let exported = "data/version-2/log.1";
+    let snapshot = "data/version-2/snapshot.1";
+    let aside = |file: &str| file.replacen("gamekeeper", "before.1", 1);
     for (log, files, expected) in [
         (NAMED, &[segment, separate][..], true),
         (NAMED, &[segment, "log/gamekeeper/log.1"], true),
@@ -209,6 +212,13 @@ fn stored_data_decides_where_the_log_is() {
         ("", &[separate], false),
         ("", &["data/version-2/snapshot"], false),
         ("", &["log/version-2/log"], false),
+        ("", &[exported], true),
+        ("", &[exported, "log/version-2/log.1"], false),
+        (NAMED, &[exported], false),
+        ("", &[exported, separate], false),
+        ("", &[snapshot, &aside(joint)], true),
+        ("", &[snapshot, &aside(separate)], false),
+        (NAMED, &[snapshot, &aside(joint)], false),
         ("", &["data/myid", "data/before/epoch"], true),
         (
             "",
