@@ -143,14 +143,15 @@ fn read_record(dir: &Path, files: &BTreeSet<PathBuf>) -> anyhow::Result<Epoch> {
         .ok_or_else(|| anyhow!("epoch.a and epoch.b are corrupt or unreadable"))
 }
 
-/// Reads one of ZooKeeper's epoch files.
+/// Reads one of ZooKeeper's epoch files, which only a member of an ensemble writes.
 fn read_text(dir: &Path, files: &BTreeSet<PathBuf>, name: &str) -> anyhow::Result<Epoch> {
     let Some(path) = files.get(&dir.join(name)) else {
         return Ok(Epoch::ZERO);
     };
     let bytes = read(path).map_err(|error| anyhow!("{name}: {error}"))?;
     let epoch = String::from_utf8_lossy(&bytes).trim().parse();
-    epoch.map(Epoch).map_err(|error| anyhow!("{name}: {error}"))
+    let epoch = epoch.map_err(|error| anyhow!("{name}: {error}"))?;
+    Ok(add_missed(Epoch(epoch)))
 }
 
 /// Reads the epoch of the last logged transaction, because a `dataLogDir` and a standalone ZooKeeper

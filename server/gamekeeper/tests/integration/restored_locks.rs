@@ -173,6 +173,19 @@ async fn a_second_restore_overtakes_what_was_moved_aside() {
 }
 
 #[tokio::test]
+async fn a_restore_overtakes_the_elections_that_a_zookeeper_has_missed() {
+    let source = source().await;
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        let site = Site::new("");
+        let file = path(&site, "data/before/version-2").join(name);
+        write(&file, &LATE_EPOCH.to_string());
+        import(&site, &path(&source, "backup"), &[]).expect("imports");
+        let epoch = take_token(&site).await >> 32;
+        assert!(epoch > LATE_EPOCH + 10, "{name}: {epoch}");
+    }
+}
+
+#[tokio::test]
 async fn an_unusable_epoch_only_warns() {
     let source = source().await;
     let site = Site::new("");
