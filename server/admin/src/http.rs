@@ -369,24 +369,25 @@ impl Admin {
         let cfg = Arc::clone(&self.cfg);
         let store = self.store;
         let runtime = Handle::current();
-        let is_outdated = self.ask(|server, now| (download::is_outdated(server, now), None));
-        if is_outdated.await.ok_or_else(not_responding)? {
-            return rejected(StatusCode::SERVICE_UNAVAILABLE, download::OUTDATED);
-        }
+        let applied = self.ask(|server, now| (download::current_zxid(server, now), None));
+        let Some(applied) = applied.await.ok_or_else(not_responding)? else {
+            return Err(download::reject_outdated("is not in contact with a quorum"));
+        };
         let (writer, body) = BodyWriter::new();
         let (respond, response) = oneshot::channel();
         // One thread builds the tree and frees it, so that the allocator can release that memory.
         spawn_blocking(move || {
-            let taken = runtime.block_on(data::snapshot(&cfg, store));
+            let taken = runtime.block_on(data::snapshot(&cfg, store, applied));
             let response = match &taken {
-                Ok(taken) => Ok(snapshot_response(taken, body)),
+                Ok(Some(taken)) => Ok(snapshot_response(taken, body)),
+                Ok(None) => Err(download::reject_outdated(data::SLOW_LOG)),
                 Err(error) => Err(text(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     &format!("{error:#}"),
                 )),
             };
             if respond.send(response).is_ok()
-                && let Ok(taken) = taken
+                && let Ok(Some(taken)) = taken
                 && let Err(error) = writer.send(taken, permit)
             {
                 tracing::warn!(addr = %client, %error, "a snapshot download is incomplete");

@@ -129,7 +129,8 @@ pub async fn status(cfg: &ZooCfg, tls: Option<Arc<Tls>>) -> Result<(String, bool
 /// What a Gamekeeper server reports about its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Service {
-    Writable,
+    /// The server has a quorum, and has applied the transactions up to this zxid.
+    Writable(Zxid),
     /// The server serves no clients, or only in read-only mode.
     WithoutQuorum,
 }
@@ -246,14 +247,14 @@ impl Endpoint {
         if srvr.starts_with(NOT_SERVING) {
             return Ok(Service::WithoutQuorum);
         }
-        let (mode, _) = state(&srvr).map_err(failed)?;
+        let (mode, zxid) = state(&srvr).map_err(failed)?;
         match mode.as_str() {
             _ if !is_gamekeeper(&srvr) => Err("Apache ZooKeeper runs at this address".into()),
             "standalone" if cfg.members().0.len() > 1 => {
                 Err("a standalone server runs at this address".into())
             }
             "read-only" => Ok(Service::WithoutQuorum),
-            _ => Ok(Service::Writable),
+            _ => Ok(Service::Writable(zxid)),
         }
     }
 

@@ -20,6 +20,8 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::time::sleep;
 use tracing::warn;
 
 /// The prefix of an export's temporary directories.
@@ -29,13 +31,23 @@ const EXPORT_COPY: &str = "gamekeeper-export.";
 /// last zxid, because the file stays if ZooKeeper continues in that directory.
 const CUT_FILE: &str = "gamekeeper-cut";
 
+/// The waits for a running server's log. They are few, because each attempt copies and replays all files.
+const LOG_WAITS: [Duration; 3] = [
+    Duration::from_millis(200),
+    Duration::from_secs(1),
+    Duration::from_secs(3),
+];
+
+/// Describes a server whose log has not caught up within a few seconds. It continues "this server".
+pub const SLOW_LOG: &str = "has applied transactions that its slow or full disk has not logged";
+
 /// What is known about whether a server's files have the recent writes.
 pub enum Freshness {
-    /// The server answers that it has a quorum.
-    Current,
+    /// The server answers that it has a quorum, and has applied the transactions up to this zxid.
+    Current(Zxid),
     /// The server answers that it has no quorum.
     WithoutQuorum,
-    /// The server is stopped, and this member serves.
+    /// The server is stopped, and this member reports a leader.
     LeftBehind(ServerId),
     /// Why neither is known.
     Unknown(String),
@@ -78,7 +90,12 @@ pub async fn export(
     // Query the server first, so that the copy is at least as recent as its response.
     let freshness = assess_freshness(cfg).await;
     let dirs = StoreDirs::of(cfg);
-    let mut data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    let read = || dirs.read_copy(config, to, EXPORT_COPY, options);
+    let mut data = match freshness {
+        // A log that is read up to a corrupt record never catches up.
+        Freshness::Current(applied) if !options.accept_loss => read_running(applied, read).await?,
+        _ => read().await?,
+    };
     check_freshness(freshness, &data, options)?;
     // Operators compare this zxid between servers, so read it before the code below advances it by
     // closing sessions.
@@ -152,19 +169,26 @@ fn check_freshness(
         return Ok(());
     }
     let (reason, is_outdated) = match freshness {
-        Freshness::Current => return Ok(()),
+        Freshness::Current(applied) if data.log_end >= applied => return Ok(()),
+        // `store::read` has warned of any corruption.
+        Freshness::Current(_) if options.accept_loss => return Ok(()),
+        Freshness::Current(applied) if options.allow_outdated => {
+            warn!(%applied, logged = %data.log_end, "the export is outdated: this server {SLOW_LOG}");
+            return Ok(());
+        }
+        Freshness::Current(_) => (format!("this server {SLOW_LOG}"), true),
         Freshness::WithoutQuorum | Freshness::Unknown(_) if data.is_own_quorum => return Ok(()),
         Freshness::WithoutQuorum => ("this server answers that it has no quorum".into(), true),
         Freshness::LeftBehind(peer) => {
-            let reason = format!("this server is stopped while server {peer} serves");
+            let reason = format!("this server is stopped while server {peer} reports a leader");
             (reason, true)
         }
         Freshness::Unknown(reason) => (reason, false),
     };
     if is_outdated && !options.allows_outdated() {
         bail!(
-            "{reason}, so it may lack every write since {}. Export on a member that serves clients. To save this \
-             server's data anyway, repeat the command with --allow-outdated",
+            "{reason}, so it may lack every write since {}. Export on another member that serves clients. To save \
+             this server's data anyway, repeat the command with --allow-outdated",
             format_time(data.time_ms)
         );
     }
@@ -309,8 +333,12 @@ impl Download {
     }
 }
 
-/// Takes a snapshot. The server may be running.
-pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> anyhow::Result<Download> {
+/// Takes a snapshot of a running server. Returns `None` if its log does not reach `applied` in time.
+pub async fn snapshot(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    applied: Zxid,
+) -> anyhow::Result<Option<Download>> {
     // Remove copies left behind by a killed process.
     for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
         let name = left.file_name();
@@ -321,18 +349,42 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> anyhow::Result<Downl
     let dirs = StoreDirs::of(cfg);
     let options = ReadOptions::default();
     let read = || dirs.read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options);
-    let mut data = match read().await {
-        Ok(data) => data,
-        // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
-        // miss the one before it. That looks like corruption, so retry once.
-        Err(_) => read().await?,
-    };
+    let mut data = read_running(applied, read).await?;
     let zxid = data.database.last_zxid();
+    if zxid < applied {
+        return Ok(None);
+    }
     finish_closing_sessions(&mut data.database, data.time_ms);
-    Ok(Download {
+    Ok(Some(Download {
         zxid,
         bytes: zookeeper::write_snapshot(&data.database, &mut io::sink())
             .expect("a sink accepts every write"),
         database: data.database,
-    })
+    }))
+}
+
+/// Reads the files of a running server, and retries briefly until its log has reached `applied`.
+///
+/// A server applies what a quorum has logged, even if its own disk has not. The target stays the
+/// same, so later writes cannot keep a busy server from reaching it.
+async fn read_running<F: Future<Output = anyhow::Result<ServerData>>>(
+    applied: Zxid,
+    read: impl Fn() -> F,
+) -> anyhow::Result<ServerData> {
+    let mut delays = LOG_WAITS.into_iter();
+    loop {
+        let data = match read().await {
+            Ok(data) => data,
+            // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
+            // miss the one before it. That looks like corruption, so retry once.
+            Err(_) => read().await?,
+        };
+        match delays.next() {
+            Some(delay) if data.log_end < applied => {
+                drop(data);
+                sleep(delay).await;
+            }
+            Some(_) | None => return Ok(data),
+        }
+    }
 }

@@ -17,7 +17,7 @@ mod zookeeper;
 
 pub use copy::StoreDirs;
 pub use dump::dump;
-pub use export::{Download, Freshness, export, snapshot};
+pub use export::{Download, Freshness, SLOW_LOG, export, snapshot};
 pub use owner::become_owner;
 pub use store::ServerData;
 pub use until::Until;

@@ -89,8 +89,8 @@ pub struct Export {
     /// (2026-03-01T09:30:00Z), inclusive, and no sessions
     #[arg(long, value_name = "ZXID|TIME")]
     until: Option<Until>,
-    /// Export although the server has no quorum, or is stopped while another member serves, so
-    /// that it may lack acknowledged writes
+    /// Export although the server has no quorum, is stopped while another member reports a leader,
+    /// or has a stalled log, so that its files may lack acknowledged writes
     #[arg(long)]
     allow_outdated: bool,
     /// Stop before the first transaction that is corrupt or cannot be applied, and discard the
@@ -115,39 +115,36 @@ impl Export {
 
 /// Asks the server, or its peers if it is stopped, whether its files have the recent writes.
 async fn assess_freshness(cfg: &ZooCfg) -> Freshness {
+    // Only the lock shows whether the server runs. Its port is closed if this command runs in another
+    // container, and another server may have taken the port of a stopped one.
+    let is_running = DirectoryLock::is_held(&own_dir(&cfg.data_dir));
+    if matches!(is_running, Ok(false)) {
+        return match find_peer_with_leader(cfg).await {
+            Some(peer) => Freshness::LeftBehind(peer),
+            None => Freshness::Unknown("the server is stopped".into()),
+        };
+    }
     let mut service = status::ask_local(cfg).await;
-    if service == Ok(Service::Writable) {
-        return Freshness::Current;
-    }
-    // A closed port does not show that the server is stopped, because this command may run in
-    // another container than the server.
-    match DirectoryLock::is_held(&own_dir(&cfg.data_dir)) {
-        Ok(true) => {}
-        Ok(false) => {
-            return match find_serving_peer(cfg).await {
-                Some(peer) => Freshness::LeftBehind(peer),
-                None => Freshness::Unknown("the server is stopped".into()),
-            };
-        }
-        Err(error) => return Freshness::Unknown(format!("cannot test the lock file: {error}")),
-    }
     if service.is_err()
         && let Some(line) = cfg.member(cfg.me)
     {
         service = status::ask_member(cfg, cfg.me, line).await;
     }
     match service {
-        Ok(Service::Writable) => Freshness::Current,
+        Ok(Service::Writable(applied)) => Freshness::Current(applied),
         Ok(Service::WithoutQuorum) => Freshness::WithoutQuorum,
-        Err(reason) => Freshness::Unknown(reason),
+        Err(reason) => Freshness::Unknown(match is_running {
+            Ok(_) => reason,
+            Err(error) => format!("{reason}, and cannot test the lock file: {error}"),
+        }),
     }
 }
 
-async fn find_serving_peer(cfg: &ZooCfg) -> Option<ServerId> {
+async fn find_peer_with_leader(cfg: &ZooCfg) -> Option<ServerId> {
     let mut questions = JoinSet::new();
     for (id, line) in cfg.members().0.into_iter().filter(|(id, _)| *id != cfg.me) {
         let cfg = cfg.clone();
-        questions.spawn(async move { is_serving(&cfg, id, &line).await.then_some(id) });
+        questions.spawn(async move { reports_leader(&cfg, id, &line).await.then_some(id) });
     }
     while let Some(answer) = questions.join_next().await {
         if let Some(id) = answer.expect("a question does not panic") {
@@ -159,8 +156,8 @@ async fn find_serving_peer(cfg: &ZooCfg) -> Option<ServerId> {
 
 /// True if a peer reports a leader at one of its ports. Its client port may need a client's
 /// certificate or be missing from its line, and its quorum port may be blocked.
-async fn is_serving(cfg: &ZooCfg, id: ServerId, line: &Member) -> bool {
-    if status::ask_member(cfg, id, line).await == Ok(Service::Writable) {
+async fn reports_leader(cfg: &ZooCfg, id: ServerId, line: &Member) -> bool {
+    if let Ok(Service::Writable(_)) = status::ask_member(cfg, id, line).await {
         return true;
     }
     let Ok(runtime) = encrypted(cfg).map(TokioRuntime::with_tls) else {

@@ -1,10 +1,11 @@
 //! Sends a snapshot as the client reads it, so that the output is never in memory.
 
-use super::Chunks;
+use super::{Chunks, Page, text};
 use bytes::Bytes;
-use gamekeeper_core::base::{Now, Problem};
+use gamekeeper_core::base::{Now, Problem, Zxid};
 use gamekeeper_core::server::Server;
 use gamekeeper_data::Download;
+use hyper::StatusCode;
 use hyper::body::Frame;
 use std::io::{self, BufWriter, Write};
 use std::time::Duration;
@@ -16,18 +17,24 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may accept nothing, while its download holds a copy of the tree.
 const STALL_TIME_MAX: Duration = Duration::from_secs(60);
 
-pub(super) const OUTDATED: &str = "this server is not in contact with a quorum, so its snapshot may lack \
-    acknowledged writes. Download one from a member that serves clients. To save this server's data anyway, run \
-    `gamekeeper export ZOO.CFG --to DIR --allow-outdated` on its host";
+/// The response of a server whose snapshot may be outdated. `reason` continues "this server".
+pub(super) fn reject_outdated(reason: &str) -> Page {
+    let why = format!(
+        "this server {reason}, so its snapshot may lack acknowledged writes. Download one from another member that \
+         serves clients. To save this server's data anyway, run `gamekeeper export ZOO.CFG --to DIR --allow-outdated` \
+         on its host"
+    );
+    text(StatusCode::SERVICE_UNAVAILABLE, &why)
+}
 
-/// True if other servers may have acknowledged writes without this one.
-pub(super) fn is_outdated(server: &Server, now: Now) -> bool {
+/// The last applied zxid, unless other servers may have acknowledged writes without this one.
+pub(super) fn current_zxid(server: &Server, now: Now) -> Option<Zxid> {
     let has_quorum = server.reported_role().serves()
         && server.zab().is_some_and(|zab| zab.has_quorum_contact(now));
     let is_own_quorum = server.roles().voters.len() == 1
         && server.is_participant()
         && !server.problems(now).contains(&Problem::Claimed);
-    !has_quorum && !is_own_quorum
+    (has_quorum || is_own_quorum).then(|| server.database().last_zxid())
 }
 
 /// The blocking end of a response's body.
