@@ -61,9 +61,9 @@ is_place_of_log() {
 }
 
 # DATA_DIR: true if its version-2 has a log, as an export does, or if a directory that a restore has moved aside had
-# its log there.
+# its log there. A takeover's fence is named like a log, but is in both directories.
 has_held_log() {
-  [[ -n $(find "$1/version-2/" -maxdepth 1 -name 'log.*' -print -quit 2> /dev/null) ||
+  [[ -n $(find "$1/version-2/" -maxdepth 1 -name 'log.*' ! -name 'log.7ffffffffffffff*' -print -quit 2> /dev/null) ||
     -n $(find "$1/" -type f -name 'expected-log*' -exec grep -qxF "$1/gamekeeper" {} \; -print -quit 2> /dev/null) ]]
 }
 

@@ -213,6 +213,8 @@ fn stored_data_decides_where_the_log_is() {
         ("", &["data/version-2/snapshot"], false),
         ("", &["log/version-2/log"], false),
         ("", &[exported], true),
+        ("", &["data/version-2/log.7fffffffffffffff"], false),
+        ("", &["data/version-2/log.7ffffffffffffffe.taken"], false),
         ("", &[exported, "log/version-2/log.1"], false),
         (NAMED, &[exported], false),
         ("", &[exported, separate], false),
