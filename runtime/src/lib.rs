@@ -86,6 +86,12 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.connect(addr)
     }
 
+    /// Lets the kernel hold only what the other side reads in a short time, because it keeps sending
+    /// that data if this process freezes.
+    fn shorten_send_queue(connection: &mut Self::Write) {
+        let _ = connection;
+    }
+
     /// Drops the read half, and makes the connection end with a reset as soon as the write half is
     /// dropped too. Written bytes that have not left this host by then are never sent.
     fn reset(read: Self::Read);

@@ -187,8 +187,8 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         self.outgoing.update_charge();
     }
 
-    pub(crate) fn socket(&self) -> &W {
-        &self.outgoing.write
+    pub(crate) fn socket(&mut self) -> &mut W {
+        &mut self.outgoing.write
     }
 
     /// Number of unsent bytes.

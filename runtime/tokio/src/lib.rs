@@ -24,7 +24,7 @@ pub use listening_socket::ListeningSocket;
 use crate::backoff::BackoffCap;
 use crate::disk::TokioDisk;
 use crate::listening_socket::BACKLOG;
-use crate::send_queue::{CLIENT_UNSENT_BYTES, LINK_UNSENT_BYTES, limit_unsent};
+use crate::send_queue::{CLIENT_UNSENT_BYTES, LINK_UNSENT_BYTES, UnsentLimit, limit_unsent};
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
 use gamekeeper_io::time::NS_PER_MS;
@@ -263,6 +263,13 @@ impl Runtime for TokioRuntime {
         self.establish(stream, addr, cap).await
     }
 
+    fn shorten_send_queue(connection: &mut TokioWrite) {
+        match connection {
+            TokioWrite::Plain(write, _, limit) => *limit = Some(UnsentLimit::new(write.as_ref())),
+            TokioWrite::Tls(write, _, limit) => *limit = lock(write).socket().map(UnsentLimit::new),
+        }
+    }
+
     fn reset(read: TokioRead) {
         read.with_socket(send_queue::discard_on_close);
     }
@@ -274,14 +281,14 @@ impl Runtime for TokioRuntime {
     fn subject(connection: &TokioWrite) -> Option<&str> {
         match connection {
             TokioWrite::Plain(..) => None,
-            TokioWrite::Tls(_, identity) => identity.get()?.subject.as_deref(),
+            TokioWrite::Tls(_, identity, _) => identity.get()?.subject.as_deref(),
         }
     }
 
     fn check_host(connection: &TokioWrite, wanted: &[&str]) -> Result<(), String> {
         let identity = match connection {
             TokioWrite::Plain(..) => None,
-            TokioWrite::Tls(_, identity) => identity.get(),
+            TokioWrite::Tls(_, identity, _) => identity.get(),
         };
         identity.map_or(Ok(()), |identity| identity.check(wanted))
     }
@@ -320,7 +327,7 @@ fn wall_ms(now: Instant) -> i64 {
 
 fn plain_halves(stream: TcpStream, cap: BackoffCap) -> (TokioRead, TokioWrite) {
     let (read, write) = stream.into_split();
-    (TokioRead::Plain(read), TokioWrite::Plain(write, cap))
+    (TokioRead::Plain(read), TokioWrite::Plain(write, cap, None))
 }
 
 fn tls_halves(mut connection: Connection, cap: BackoffCap) -> (TokioRead, TokioWrite) {
@@ -328,7 +335,7 @@ fn tls_halves(mut connection: Connection, cap: BackoffCap) -> (TokioRead, TokioW
     let identity = Arc::clone(&connection.identity);
     let connection = Arc::new(Mutex::new(connection));
     let read = TokioRead::Tls(Arc::clone(&connection));
-    (read, TokioWrite::Tls(connection, identity))
+    (read, TokioWrite::Tls(connection, identity, None))
 }
 
 fn lock(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
@@ -364,9 +371,13 @@ impl AsyncRead for TokioRead {
 }
 
 pub enum TokioWrite {
-    Plain(OwnedWriteHalf, BackoffCap),
+    Plain(OwnedWriteHalf, BackoffCap, Option<UnsentLimit>),
     /// The write half, and the identity in the peer's certificate.
-    Tls(Arc<Mutex<Connection>>, Arc<OnceLock<Identity>>),
+    Tls(
+        Arc<Mutex<Connection>>,
+        Arc<OnceLock<Identity>>,
+        Option<UnsentLimit>,
+    ),
 }
 
 /// Ends the outgoing stream of a TLS connection, as `OwnedWriteHalf` does for a plaintext one. If
@@ -374,7 +385,7 @@ pub enum TokioWrite {
 /// read half is dropped too.
 impl Drop for TokioWrite {
     fn drop(&mut self) {
-        if let TokioWrite::Tls(write, _) = self {
+        if let TokioWrite::Tls(write, ..) = self {
             let mut write = lock(write);
             let shutdown = pin!(unconstrained(write.shutdown()));
             let _best_effort = shutdown.poll(&mut Context::from_waker(Waker::noop()));
@@ -389,25 +400,36 @@ impl AsyncWrite for TokioWrite {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            TokioWrite::Plain(write, cap) => {
+            TokioWrite::Plain(write, cap, limit) => {
                 cap.refresh(write.as_ref());
-                Pin::new(write).poll_write(cx, bytes)
+                let written = Pin::new(&mut *write).poll_write(cx, bytes);
+                if let Some(limit) = limit {
+                    limit.record_write(write.as_ref(), &written);
+                }
+                written
             }
-            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_write(cx, bytes),
+            TokioWrite::Tls(write, _, limit) => {
+                let mut write = lock(write);
+                let written = Pin::new(&mut *write).poll_write(cx, bytes);
+                if let (Some(limit), Some(socket)) = (limit, write.socket()) {
+                    limit.record_write(socket, &written);
+                }
+                written
+            }
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            TokioWrite::Plain(write, _) => Pin::new(write).poll_flush(cx),
-            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_flush(cx),
+            TokioWrite::Plain(write, ..) => Pin::new(write).poll_flush(cx),
+            TokioWrite::Tls(write, ..) => Pin::new(&mut *lock(write)).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            TokioWrite::Plain(write, _) => Pin::new(write).poll_shutdown(cx),
-            TokioWrite::Tls(write, _) => Pin::new(&mut *lock(write)).poll_shutdown(cx),
+            TokioWrite::Plain(write, ..) => Pin::new(write).poll_shutdown(cx),
+            TokioWrite::Tls(write, ..) => Pin::new(&mut *lock(write)).poll_shutdown(cx),
         }
     }
 }
@@ -526,7 +548,7 @@ mod tests {
         let (_read, dialled) = runtime.connect_link(addr).await.unwrap();
         let accepted = listener.accept().await.unwrap();
         for write in [&dialled, &accepted.write] {
-            let TokioWrite::Plain(half, _) = write else {
+            let TokioWrite::Plain(half, ..) = write else {
                 panic!("the runtime has no TLS settings");
             };
             let stream: &TcpStream = half.as_ref();

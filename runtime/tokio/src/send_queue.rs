@@ -1,12 +1,67 @@
 //! The bytes that a process has written to a socket, and that its kernel still holds.
 
+use std::io;
+use std::task::Poll;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
 /// How much unsent data the kernel may hold for a client, and for another server, in bytes. Data in
-/// flight does not count, so these do not limit the throughput over long distances. The kernel keeps
-/// sending if the server freezes, and a slow reader trusts its session for that long.
-pub(crate) const CLIENT_UNSENT_BYTES: u32 = 16 << 10;
+/// flight does not count, and Linux may add one buffer of up to 64 KiB.
+pub(crate) const CLIENT_UNSENT_BYTES: u32 = 256 << 10;
 pub(crate) const LINK_UNSENT_BYTES: u32 = 64 << 10;
+
+/// An [`UnsentLimit`] allows what the peer has read in this time, but at least these bytes.
+const PERIOD: Duration = Duration::from_millis(100);
+const UNSENT_BYTES_MIN: u32 = 16 << 10;
+
+/// A limit on the unsent data that follows the pace of the peer. A short queue would slow down a fast
+/// reader, because a busy server refills it only once per round.
+#[derive(Debug)]
+pub struct UnsentLimit {
+    bytes: u32,
+    /// When the socket first refused a write in this measurement. What it has accepted by a later
+    /// refusal has replaced as much in its queue.
+    full_at: Option<Instant>,
+    accepted_bytes: u64,
+}
+
+impl UnsentLimit {
+    pub(crate) fn new(stream: &TcpStream) -> UnsentLimit {
+        limit_unsent(stream, UNSENT_BYTES_MIN);
+        UnsentLimit {
+            bytes: UNSENT_BYTES_MIN,
+            full_at: None,
+            accepted_bytes: 0,
+        }
+    }
+
+    pub(crate) fn record_write(&mut self, stream: &TcpStream, written: &Poll<io::Result<usize>>) {
+        match written {
+            Poll::Ready(Ok(bytes)) => self.accepted_bytes += *bytes as u64,
+            Poll::Pending if self.accepted_bytes > 0 => {
+                let before = self.bytes;
+                self.record_refusal(Instant::now());
+                if self.bytes != before {
+                    limit_unsent(stream, self.bytes);
+                }
+            }
+            Poll::Ready(Err(_)) | Poll::Pending => {}
+        }
+    }
+
+    fn record_refusal(&mut self, now: Instant) {
+        if let Some(full_at) = self.full_at {
+            let elapsed = now - full_at;
+            if elapsed < PERIOD {
+                return;
+            }
+            let bytes = self.accepted_bytes as f64 * PERIOD.div_duration_f64(elapsed);
+            self.bytes = (bytes as u32).clamp(UNSENT_BYTES_MIN, CLIENT_UNSENT_BYTES);
+        }
+        self.full_at = Some(now);
+        self.accepted_bytes = 0;
+    }
+}
 
 /// Keeps the kernel from queueing megabytes for a slow reader. They would count toward a container's
 /// memory, delay heartbeats, and hide the reader's progress until a third of them is sent.
@@ -51,6 +106,27 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio::task::yield_now;
+
+    #[test]
+    fn the_limit_follows_what_the_peer_reads_after_the_socket_has_filled() {
+        let mut limit = UnsentLimit {
+            bytes: UNSENT_BYTES_MIN,
+            full_at: None,
+            accepted_bytes: 0,
+        };
+        let start = Instant::now();
+        for (at_ms, accepted_kib, limit_kib) in [
+            (0, 5_000, 16),
+            (50, 100, 16),
+            (200, 100, 100),
+            (300, 5_000, 256),
+            (4_300, 128, 16),
+        ] {
+            limit.accepted_bytes += accepted_kib << 10;
+            limit.record_refusal(start + Duration::from_millis(at_ms));
+            assert_eq!(limit.bytes >> 10, limit_kib, "at {at_ms} ms");
+        }
+    }
 
     #[tokio::test]
     async fn the_queue_has_data_until_the_peer_has_received_it_or_is_gone() {

@@ -45,7 +45,7 @@ use tokio::io::AsyncWrite;
 /// What the driver must do for [`Clients::settle`].
 pub(crate) enum Action {
     Report(Input),
-    /// Report the client's certificate, if it has one.
+    /// The first frame is complete: prepare the socket for a session, and report any certificate.
     Certify(ConnId),
     /// Close a connection whose input has ended and has been handled.
     Close(ConnId, ReadEnd),

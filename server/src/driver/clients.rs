@@ -28,7 +28,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 Action::Report(input) => self.step_machine(now, input),
                 Action::Certify(conn) => {
                     let client = self.clients.change(conn).expect("the connection is open");
-                    if let Some(subject) = R::subject(client.buffer.socket()) {
+                    let socket = client.buffer.socket();
+                    // A slow reader trusts its session for as long as the kernel feeds it.
+                    R::shorten_send_queue(socket);
+                    if let Some(subject) = R::subject(socket) {
                         let subject = subject.to_string();
                         self.step_machine(now, Input::ClientCertified { conn, subject });
                     }
