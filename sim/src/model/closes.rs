@@ -23,9 +23,12 @@ struct Logged {
 #[derive(Default)]
 pub struct Closes {
     logged: Vec<Logged>,
-    /// When the server was a learner whose oldest unapplied commit was half of `syncLimit` old. The
-    /// last interval ends at `u64::MAX` until a tick has seen the server catch up.
+    /// When the server was a learner whose oldest unapplied commit was half of `syncLimit` old, or which
+    /// its leader had dropped at the backlog limit. The last interval ends at `u64::MAX` until a tick has
+    /// seen the server catch up.
     behind_ns: Vec<Range<u64>>,
+    /// The server did not serve at the latest tick, after such a drop.
+    is_rejoining: bool,
     /// When the server last received a client's request to close its session.
     requested_ns: BTreeMap<SessionId, u64>,
 }
@@ -44,7 +47,7 @@ impl Closes {
     }
 
     /// True if the server was so far behind at some time in the interval that it could not prove to be
-    /// within `syncLimit`.
+    /// within `syncLimit`, or had to synchronise again.
     pub fn was_behind(&self, interval_ns: Range<u64>) -> bool {
         self.behind_ns
             .iter()
@@ -100,10 +103,18 @@ impl Closes {
             Some(Role::Following { .. } | Role::Observing { .. })
         );
         let applied = if is_learner { reported.applied } else { None };
-        let since_ns = applied.and_then(|zxid| log.next_after(zxid)).map(|oldest| {
+        let sync_limit_ns = || {
             let config = &process.config().zab;
-            oldest.at_ns + config.sync_limit * config.tick_ms * NS_PER_MS / 2
-        });
+            config.sync_limit * config.tick_ms * NS_PER_MS
+        };
+        let oldest = applied.and_then(|zxid| log.next_after(zxid));
+        // A learner notices within `syncLimit` that it was dropped.
+        let dropped_ns = process
+            .sync
+            .overloaded_ns
+            .filter(|ns| self.is_rejoining || now_ns < ns + sync_limit_ns());
+        self.is_rejoining = dropped_ns.is_some() && !reported.role.is_some_and(Role::serves);
+        let since_ns = dropped_ns.or(oldest.map(|oldest| oldest.at_ns + sync_limit_ns() / 2));
         let open = self
             .behind_ns
             .last_mut()

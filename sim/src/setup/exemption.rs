@@ -26,8 +26,8 @@ pub enum Exemption {
     /// The server, its links to clients, its leader or their quorum is unhealthy, or has only just
     /// recovered. Episodes check what clients may observe meanwhile.
     Unavailable,
-    /// The oldest commit that a learner has not applied is half of `syncLimit` old, so it may close its
-    /// connections.
+    /// The oldest commit that a learner has not applied is half of `syncLimit` old, or its leader has
+    /// dropped it at the backlog limit, so it may close its connections.
     LearnerBehind,
     /// A leadership transfer pauses writes.
     Transfer,

@@ -58,13 +58,10 @@ impl StableRoles {
         let health = model.health();
         for (&id, &leadership) in &self.serving {
             let server = model.server(id);
-            // A learner notices that it was dropped only once its link has drained.
-            let is_recent = |ns: u64| now_ns < ns + health.bounds.settle_ns;
-            let is_overloaded = server.process.sync.overloaded_ns.is_some_and(is_recent);
             let exemptions = health.bounds.timing_exemption()
                 | Exemption::OwnServerStopped.when(server.role().is_none())
                 | Exemption::RecentFault.when(!health.stability.is_stable)
-                | Exemption::LearnerOverloaded.when(is_overloaded);
+                | Exemption::LearnerBehind.when(server.closes.was_behind(now_ns..now_ns));
             let has_role = server.leadership() == Some(leadership);
             findings.require_unless(Invariant::StableRoles, exemptions, has_role, || {
                 let what =
@@ -142,6 +139,16 @@ mod tests {
             script.restart(1, |config, _| config.zab.limits.sync_backlog_bytes = 1);
             script.elect(1, 1, &[2, 3]);
             script.open_session(1, SESSION, 30_000);
+            for follower in [2, 3] {
+                let zxid = z(1, 1);
+                script.event(
+                    follower,
+                    Event::Applied {
+                        zxid,
+                        digest: Default::default(),
+                    },
+                );
+            }
             script.wait_s(30);
             let dropped = Limit::LearnerBacklog.exceeded_by(Offender::Peer(ServerId(2)));
             script.emit(1, &[dropped]);
@@ -150,7 +157,7 @@ mod tests {
             script.tick();
             script
         };
-        after_overload(2, 1).assert_exempt(Invariant::StableRoles, Exemption::LearnerOverloaded);
+        after_overload(2, 1).assert_exempt(Invariant::StableRoles, Exemption::LearnerBehind);
         after_overload(2, 20).assert_violates(Invariant::StableRoles);
         after_overload(3, 1).assert_violates(Invariant::StableRoles);
     }
