@@ -56,15 +56,17 @@ is_place_of_log() {
   else
     [[ -z $(ls -A /datalog 2> /dev/null) && $(lifetime_of "$own") -gt $(lifetime_of /datalog) ]] || return
     # ZooKeeper's log may be in a /datalog that is not mounted, and the server must notice that it is missing.
-    [ ! -e "$1/version-2" ] || has_held_log "$1"
+    # An import notices that by itself.
+    [[ ! -e $1/version-2 || $command_line == *'gamekeeper import'* ]] || has_held_log "$1"
   fi
 }
 
 # DATA_DIR: true if its version-2 has a log, as an export does, or if a directory that a restore has moved aside had
-# its log there. A takeover's fence is named like a log, but is in both directories.
+# its log there. A takeover's fence is named like a log, but is in both directories. A takeover after a rollback needs
+# the log of ZooKeeper, wherever Gamekeeper's was.
 has_held_log() {
   [[ -n $(find "$1/version-2/" -maxdepth 1 -name 'log.*' ! -name 'log.7ffffffffffffff*' -print -quit 2> /dev/null) ||
-    -n $(find "$1/" -type f -name 'expected-log*' -exec grep -qxF "$1/gamekeeper" {} \; -print -quit 2> /dev/null) ]]
+    -z ${ZOO_TAKEOVER:-} && -n $(find "$1/" -type f -name 'expected-log*' -exec grep -qxF "$1/gamekeeper" {} \; -print -quit 2> /dev/null) ]]
 }
 
 # KEY VALUE [DEFAULT]: prints a line of zoo.cfg, unless ZOO_CFG_EXTRA overrides it.
@@ -468,6 +470,7 @@ shell() {
     <(printf '%s\n' "$flags"; LC_ALL=C sed '1s/^\xef\xbb\xbf//' < "$file") "${options[@]}" "$@"
 }
 
+command_line=$*
 locate
 [ "${0##*/}" != zkCli.sh ] || shell "$@"
 if [ "${0##*/}" = zkServer.sh ]; then

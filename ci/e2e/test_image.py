@@ -289,7 +289,7 @@ def test_compose_file(host):
     assert sorted(server.ready().exec(check) for server in servers) == ["Mode: follower\n"] * 2 + ["Mode: leader\n"]
 
     book = (pathlib.Path(__file__).parents[2] / "docs/operating/containers.md").read_text()
-    export = re.search(r"docker compose exec zk1 (gamekeeper export .*) &&", book)[1]
+    export = re.search(r"docker compose exec zk1 (.*gamekeeper export .*) &&", book)[1]
     assert "WARN" not in servers[0].exec(f"backup=/tmp/current; {export}")
     for server in servers[1:]:
         server.process.kill()

@@ -170,9 +170,7 @@ fn check_freshness(
     }
     let (reason, is_outdated) = match freshness {
         Freshness::Current(applied) if data.log_end >= applied => return Ok(()),
-        // `store::read` has warned of any corruption.
-        Freshness::Current(_) if options.accept_loss => return Ok(()),
-        Freshness::Current(applied) if options.allow_outdated => {
+        Freshness::Current(applied) if options.allows_outdated() => {
             warn!(%applied, logged = %data.log_end, "the export is outdated: this server {SLOW_LOG}");
             return Ok(());
         }

@@ -113,7 +113,7 @@ fn a_data_volume_that_the_server_would_ignore_stops_it() {
 
 /// True if the generated configuration has no `dataLogDir`. `data` and `log` are the mounts of the
 /// two directories, each a source directory and a file system type, or empty. Each of
-/// `files` is `NAME` or `NAME=TEXT`.
+/// `files` is `NAME` or `NAME=TEXT`. The variable `COMMAND` has arguments for the container's command.
 fn is_log_with_data(data: &str, log: &str, files: &[&str], variables: &[(&str, &str)]) -> bool {
     let dir = temp_dir();
     let at = |name: &str| format!("{}/{name}", dir.path().display());
@@ -130,8 +130,10 @@ fn is_log_with_data(data: &str, log: &str, files: &[&str], variables: &[(&str, &
         Some((source, kind)) => format!("1 1 0:0 {source} {} rw - {kind} a rw", at(name)),
         None => "1 1 0:0 / / rw - overlay a rw".into(),
     });
+    let command = variables.iter().filter(|(name, _)| *name == "COMMAND");
     let output = start
         .arg("true")
+        .args(command.map(|(_, value)| value))
         .envs([
             ("ZOO_DATA_DIR", at("data")),
             ("ZOO_DATA_LOG_DIR", at("log")),
@@ -234,6 +236,17 @@ fn stored_data_decides_where_the_log_is() {
             "{files:?}"
         );
     }
+}
+
+#[test]
+fn only_a_takeover_expects_the_log_of_zookeepers_snapshots_in_the_log_volume() {
+    let snapshot = "data/version-2/snapshot.1";
+    let import = [("COMMAND", "gamekeeper import /conf/zoo.cfg --accept-loss")];
+    assert!(is_log_with_data(NAMED, "", &[snapshot], &import));
+    assert!(!is_log_with_data(NAMED, NAMED, &[snapshot], &import));
+    let kept = "data/kept/expected-log=1\nused\nDIR/data/gamekeeper\n";
+    let takeover = [("ZOO_TAKEOVER", "true")];
+    assert!(!is_log_with_data(NAMED, "", &[snapshot, kept], &takeover));
 }
 
 #[test]
