@@ -60,5 +60,5 @@ for file in "${python[@]}"; do
     "$tools/bin/mypy" --config-file ci/mypy.ini --cache-dir "$tools/cache" "${options[@]}" "./$file" || code=1
 done
 mapfile -t javascript < <(list_files node '*.js' '*.mjs' '*.cjs' '*.jsx')
-[ ${#javascript[@]} = 0 ] || "$oxlint" --config ci/oxlint.json --deny-warnings "${javascript[@]/#/./}" || code=1
+[ ${#javascript[@]} = 0 ] || "$oxlint" --config ci/oxlint.json --deny-warnings --format unix "${javascript[@]/#/./}" || code=1
 exit $code

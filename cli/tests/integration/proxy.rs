@@ -243,7 +243,8 @@ async fn wrong_password_does_not_take_over_a_session() {
 async fn response_to_another_protocol_makes_the_history_open() {
     let dir = tempfile::tempdir().expect("a directory");
     let open_after = |request: &[u8], response: &[u8]| {
-        let file = HistoryFile::create(&dir.path().join("history"), Header::default());
+        let path = dir.path().join(format!("history-{}", request.len()));
+        let file = HistoryFile::create(&path, Header::default());
         let registry = SessionRegistry::new(file.expect("a file"), TokioRuntime::new());
         let mut decoder = Decoder::default();
         let connection = registry.begin(1);
