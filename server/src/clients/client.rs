@@ -2,15 +2,14 @@
 //!
 //! The methods that change a client only record facts. [`Client::next_change`] derives what follows.
 
-use super::closing::{FlushReceiver, FlushSender};
 use super::inbound::{Arrival, Inbound, Intake, Mode, lock};
 use super::policy::{
     self, FrameSize, Holder, Need, OutputPace, READ_BYTES_MIN, SpillLimit, Thresholds,
 };
 use crate::outbound::{Slot, WriteBuffer};
-use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::invariant::{Inconsistency, require, require_eq};
 use gamekeeper_core::base::memory::{Account, MemoryPool, Use};
+use gamekeeper_core::base::{ConnId, Mono};
 use gamekeeper_core::server::Input;
 use std::io;
 use std::net::SocketAddr;
@@ -18,6 +17,11 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+/// Reports to the reader task that the socket has accepted all output, and until when the kernel may
+/// send it. If this is dropped instead, the task resets the connection immediately.
+pub(crate) type FlushSender = oneshot::Sender<Mono>;
+pub(crate) type FlushReceiver = oneshot::Receiver<Mono>;
 
 /// Whether the state machine accepts the client's requests.
 #[derive(Clone, Copy, PartialEq, Eq)]

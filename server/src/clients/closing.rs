@@ -6,6 +6,7 @@
 //! ([`Closing`]), and the reader task waits for the client to receive it and close its side
 //! ([`release_socket`]). Otherwise that task resets the connection.
 
+use super::client::{FlushReceiver, FlushSender};
 use super::shared::Shared;
 use crate::outbound::Outgoing;
 use gamekeeper_core::base::Mono;
@@ -15,12 +16,6 @@ use std::future::{pending, poll_fn};
 use std::io;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, copy, sink};
-use tokio::sync::oneshot;
-
-/// Reports to the reader task that the socket has accepted all output, and until when the kernel may
-/// send it. If this is dropped instead, the task resets the connection immediately.
-pub(crate) type FlushSender = oneshot::Sender<Mono>;
-pub(crate) type FlushReceiver = oneshot::Receiver<Mono>;
 
 struct ClosedClient<W> {
     outgoing: Outgoing<W>,

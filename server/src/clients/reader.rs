@@ -1,7 +1,8 @@
 //! The task that moves bytes from a client's socket into its [`Inbound`]. It is a task of its own,
 //! because the runtime's cooperative budget bounds the cost of TLS records, and the driver has none.
 
-use super::closing::{FlushReceiver, release_socket};
+use super::client::FlushReceiver;
+use super::closing::release_socket;
 use super::inbound::{Inbound, Mode, lock};
 use super::shared::{ClientEvent, Shared};
 use crate::outbound::Slot;
