@@ -1075,7 +1075,7 @@ fn prepare_scenario_file(
     let is_result = |text: String| shrink::origin_in(&text).is_some() || amplify::is_result(&text);
     let is_scenario = || {
         fs::read_to_string(out).is_ok_and(is_result)
-            || read_scenario(system, out).is_ok_and(|it| it.resolve(system, None, None).is_ok())
+            || read_scenario(system, out).is_ok_and(|file| file.resolve(system, None, None).is_ok())
     };
     output::create_parents(out)
         .and_then(|()| gamekeeper_output::check(out, &inputs, "a scenario", is_scenario))
