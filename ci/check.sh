@@ -48,6 +48,9 @@ ci/mutants.sh --check
 step "the saved proptest cases still run"
 ci/steps/regressions.sh
 
+step "the samples of stored formats are unchanged"
+ci/steps/samples.sh
+
 step "the tests reuse the build of sim"
 ci/steps/shared-build.sh
 

@@ -1,4 +1,4 @@
-"""Tests the installers, lint-scripts.sh and the patching in mutants.sh, each in a small repository.
+"""Tests the installers, lint-scripts.sh, samples.sh and the patching in mutants.sh, each in a small repository.
 
 python3 -B ci/steps/test_scripts.py
 """
@@ -195,6 +195,40 @@ class LintTest(Repository):
         self.write(EXEMPTIONS, "old.js\nold.py\n" * 100)
         self.commit()
         self.fail_with("may only shrink", lint_clone)
+
+
+class SamplesTest(Repository):
+    CHECK = "ci/steps/samples.sh"
+    LIST_ALL = "sha256sum samples/old/* >samples/SHA256SUMS"
+
+    def setUp(self):
+        super().setUp()
+        self.copy(".gitattributes")
+        self.write("samples/README.md", "")
+        self.write("samples/old/one", "1\n")
+        self.write("samples/old/and two", "2\n")
+        self.succeed(self.LIST_ALL)
+        self.commit()
+
+    def test_new_sample_must_be_listed_and_survive_a_clone(self):
+        self.write("samples/old/new.log", "3\n")
+        self.write(".gitignore", "*.log\n")
+        self.fail_with("add these samples", self.CHECK)
+        self.fail_with("git ignores", f"{self.LIST_ALL}; {self.CHECK}")
+        self.succeed(f"git add --force samples; {self.CHECK}")
+        self.fail_with("line ends", f": >.gitattributes; {self.CHECK}")
+
+    def test_sample_can_be_neither_changed_nor_removed(self):
+        for edit in ("echo 3 >samples/old/one", "rm samples/old/one"):
+            self.fail_with("must never change", f"{edit}; {self.CHECK}")
+            self.succeed(self.LIST_ALL)
+            self.commit()
+            self.fail_with("may only grow", self.CHECK)
+            self.succeed("git reset -q --hard HEAD^")
+
+    def test_shallow_clone_fails_in_ci(self):
+        self.succeed('git clone -q --depth 1 "file://$PWD" bin/clone')
+        self.fail_with("--unshallow", f"CI=1 bin/clone/{self.CHECK}")
 
 
 if __name__ == "__main__":
