@@ -11,6 +11,7 @@ use super::changes::creates_ephemeral;
 use super::observations::{self, Observation};
 use super::options::Options;
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
+use super::requirements::Objection;
 use super::times::{Times, applied_until};
 use crate::certificate::{Effect, Step};
 use crate::evaluations::{Comparison, Evaluations};
@@ -27,6 +28,8 @@ pub enum ItemKind {
     Unattributed(u32),
     /// A completed write.
     Transaction(RequestIndex),
+    /// What notifications require of the write. The value is an index into [`Replay::objections`].
+    Required(u32),
     /// A read.
     Read(RequestIndex),
 }
@@ -48,6 +51,8 @@ pub enum Mismatch {
     OtherChange(usize),
     /// A candidate fails at its assigned zxid. The difference is None if its session had ended.
     Misplaced(CandidateIndex, Option<Diff>),
+    /// The requirement with this index is not met.
+    Unmet(u32),
 }
 
 /// The state of a replay.
@@ -60,6 +65,10 @@ pub struct Replay<'c, 'h> {
     pub unattributed: Vec<(i64, Vec<Observation<'h>>)>,
     /// Writes without a response, and other changes that may have happened.
     pub candidates: Candidates,
+    /// The requirements that earlier orders did not meet.
+    pub objections: Vec<Objection>,
+    /// The zxid and the index of the furthest requirement at which the replay has failed.
+    pub furthest_unmet: Option<(i64, u32)>,
     /// Whether there are candidates. If not, the tree keeps no undo log.
     pub uncertain: bool,
     /// For each request, the zxid that the leader had certainly applied when it validated the
@@ -117,6 +126,8 @@ impl<'c, 'h> Replay<'c, 'h> {
             tree,
             unattributed,
             candidates,
+            objections: Vec::new(),
+            furthest_unmet: None,
             uncertain,
             options,
             comparisons: vec![Comparison::default(); items.len()],
@@ -215,6 +226,23 @@ impl<'c, 'h> Replay<'c, 'h> {
             candidate.assigned = None;
         }
         self.go_back(i64::MIN);
+    }
+
+    /// Adds requirements to the items. The caller must [reset](Self::reset) the replay.
+    pub fn require(&mut self, objections: Vec<Objection>) {
+        for objection in objections {
+            let item = ItemKind::Required(self.objections.len() as u32);
+            self.items.push((objection.required.zxid, item));
+            self.objections.push(objection);
+        }
+        self.items.sort();
+        self.comparisons
+            .resize(self.items.len(), Comparison::default());
+    }
+
+    /// Makes a mismatch of each response that only a known bug of Apache ZooKeeper explains.
+    pub fn reject_known_bugs(&mut self) {
+        self.applied.clear();
     }
 
     /// Undoes all writes at or after a zxid, and returns the first item at or after that zxid.
@@ -372,6 +400,13 @@ impl<'c, 'h> Replay<'c, 'h> {
                     .write(&request.completed())
                     .map_err(Mismatch::Differs)
             }
+            ItemKind::Required(index) => {
+                if self.is_met(&self.objections[index as usize].required) {
+                    return Ok(());
+                }
+                self.furthest_unmet = self.furthest_unmet.max(Some((zxid, index)));
+                Err(Mismatch::Unmet(index))
+            }
             ItemKind::Read(request) => self.check_read(request).map_err(Mismatch::Differs),
         }
     }
@@ -448,7 +483,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             .take_while(|&&(at, _)| at == zxid)
             .find_map(|&(_, item)| match item {
                 ItemKind::Transaction(request) => Some(request),
-                ItemKind::Unattributed(_) | ItemKind::Read(_) => None,
+                ItemKind::Unattributed(_) | ItemKind::Required(_) | ItemKind::Read(_) => None,
             })
     }
 
@@ -460,7 +495,9 @@ impl<'c, 'h> Replay<'c, 'h> {
             .take_while(move |&&(at, _)| at == zxid)
             .filter_map(|&(_, item)| match item {
                 ItemKind::Read(request) => Some(request),
-                ItemKind::Unattributed(_) | ItemKind::Transaction(_) => None,
+                ItemKind::Unattributed(_) | ItemKind::Transaction(_) | ItemKind::Required(_) => {
+                    None
+                }
             })
     }
 

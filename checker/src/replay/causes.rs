@@ -2,9 +2,9 @@
 
 use super::apply::Replay;
 use super::candidates::CandidateIndex;
-use super::changes::{Change, causes, may_create_name};
-use crate::history::EventType;
-use crate::model::{NO_PATH, PathId, SessionIndex};
+use super::changes::{Change, causes, creates_ephemeral, creates_of, may_create_name};
+use crate::history::{Acl, EventType, Op};
+use crate::model::{NO_PATH, PathId, READ, SessionIndex};
 
 /// Selects the ephemeral nodes that the end of a session is considered to delete.
 #[derive(Clone, Copy)]
@@ -61,13 +61,35 @@ impl Replay<'_, '_> {
         }
     }
 
-    /// True if an indeterminate write or a session end could have caused `event` on a path.
+    /// True if an indeterminate write or a session end could have caused `event` on a path, in any
+    /// order.
     pub fn could_have_fired(&self, event: EventType, path: PathId) -> bool {
         let mut found = Vec::new();
         for change in causes(event, path) {
             self.providers(change, Reach::Ever, &mut found);
         }
         !found.is_empty()
+            || event == EventType::NodeDeleted && self.could_have_created(path, creates_ephemeral)
+    }
+
+    /// True if, in any order, a path could have had an ACL that is not world-readable.
+    pub fn could_be_restricted(&self, path: PathId) -> bool {
+        let is_public = |entry: &Acl| &*entry.identity.scheme == "world" && entry.perms & READ != 0;
+        let restricts =
+            |op: &Op| matches!(op, Op::Create { acl, .. } if !acl.iter().any(is_public));
+        self.tree.was_ever_restricted(path)
+            || self.could_have_acl(path)
+            || self.could_have_created(path, restricts)
+    }
+
+    /// True if an indeterminate create that satisfies `is_wanted` could have made a node.
+    fn could_have_created(&self, path: PathId, is_wanted: impl Fn(&Op) -> bool) -> bool {
+        let mut found = Vec::new();
+        self.providers(Change::Created(path), Reach::Ever, &mut found);
+        found
+            .into_iter()
+            .filter_map(|number| self.candidate_op(number))
+            .any(|op| creates_of(op, self.tree.paths.name(path)).any(&is_wanted))
     }
 
     /// True if an indeterminate write could have changed the ACL of a path.

@@ -123,6 +123,18 @@ pub fn may_create_name(op: &Op, name: &str) -> bool {
     }
 }
 
+/// Returns the parts of a write that could have created the node with this name.
+pub fn creates_of<'o>(op: &'o Op, name: &str) -> impl Iterator<Item = &'o Op> {
+    op.parts().iter().filter(move |part| match part {
+        Op::Create {
+            path,
+            sequential: false,
+            ..
+        } => **path == *name,
+        part => may_create_name(part, name),
+    })
+}
+
 /// True if a name is `prefix` and a number.
 fn is_numbered(prefix: &str, name: &str) -> bool {
     let number = name.strip_prefix(prefix);

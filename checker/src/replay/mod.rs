@@ -16,6 +16,8 @@
 //! | `changes`, `causes` | what a write changes; which candidates could have caused a change |
 //! | `known_bugs` | responses that only a known bug of Apache ZooKeeper explains |
 //! | `watches` | notifications: P10 P11 P12 P20 |
+//! | `requirements` | what notifications require of the order |
+//! | `feedback` | repeats the search until its order explains the notifications too |
 //! | `violated_property` | names the property that a mismatch violates |
 //! | `end_state` | the tree after a part of a history, for explanations |
 
@@ -25,12 +27,14 @@ mod causes;
 mod changes;
 mod end_state;
 mod expiry;
+mod feedback;
 mod identities;
 mod known_bugs;
 mod observations;
 mod options;
 pub(crate) mod prepared_history;
 mod rejections;
+mod requirements;
 mod search;
 mod server_log;
 mod times;
@@ -49,7 +53,7 @@ pub use options::Options;
 use prepared_history::{PreparedHistory, Role};
 use server_log::LogReading;
 use times::Times;
-use watches::Watched;
+use watches::{Unexplained, Watched};
 
 /// If the servers' log already yields a verdict, the search's step budget is divided by this
 /// number. The search still runs because a violation that it finds is explained by what clients
@@ -88,19 +92,25 @@ pub fn check_with_certificate(
             .map(|(summary, certificate)| (summary, Some(certificate)))
     };
     match checked {
-        Ok((mut summary, _)) if options.strict && !summary.known_bugs.is_empty() => {
-            let violation = summary.known_bugs.swap_remove(0).first;
-            (Verdict::Invalid(Box::new(violation)), None)
+        Ok((summary, _)) if options.strict && !summary.known_bugs.is_empty() => {
+            (first_known_bug(summary), None)
         }
         Ok((summary, certificate)) => (Verdict::Valid(summary), certificate),
         // The search was inconclusive, but a history that is invalid as an open history is also
         // invalid as a closed one.
         Err(Verdict::Unknown(reason)) => match check_partial(history) {
             Err(wrong @ Verdict::Invalid(_)) => (wrong, None),
+            Ok(summary) if options.strict && !summary.known_bugs.is_empty() => {
+                (first_known_bug(summary), None)
+            }
             Ok(_) | Err(_) => (Verdict::Unknown(reason), None),
         },
         Err(verdict) => (verdict, None),
     }
+}
+
+fn first_known_bug(mut summary: Summary) -> Verdict {
+    Verdict::Invalid(Box::new(summary.known_bugs.swap_remove(0).first))
 }
 
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
@@ -216,7 +226,7 @@ fn find_order(
     if contradicted.is_some() {
         steps_max /= BUDGET_DIVISOR;
     }
-    match (search(replay, steps_max, steps), contradicted) {
+    match (feedback::search(replay, steps_max, steps), contradicted) {
         (Err(Verdict::Unknown(_)), Some(violation)) => {
             Err(Verdict::Invalid(server_log::decided_by_log(violation)))
         }
@@ -235,9 +245,13 @@ fn order_from_log(
 ) -> Result<Watched, Option<Box<Violation>>> {
     let placed = log.placed.map_err(Some)?;
     let violation = match violated_property::replay_with(replay, &placed)
-        .and_then(|()| watches::check(replay))
+        .and_then(|()| watches::check(replay).map_err(Unexplained::into_violation))
     {
-        Ok(watched) => return Ok(watched),
+        Ok(watched) => match feedback::find_rejected_bug(replay) {
+            // A write that is missing from the log may explain the response without the bug.
+            Some(bug) if !replay.prepared.history.has_complete_log() => bug,
+            Some(_) | None => return Ok(watched),
+        },
         Err(violation) => violation,
     };
     replay.reset();
@@ -246,23 +260,13 @@ fn order_from_log(
     }
     let candidates = replay.candidates.list.clone();
     replay.fix_logged(&placed, &log.ambiguous);
-    search(replay, steps_max, steps).map_err(|_| {
+    feedback::search(replay, steps_max, steps).map_err(|_| {
         replay.candidates.list = candidates;
         replay.reset();
         // The search tries only zxids that clients' observations suggest, so its failure here
         // proves nothing.
         None
     })
-}
-
-/// Replays the history in an order found by the search.
-fn search(
-    replay: &mut Replay<'_, '_>,
-    steps_max: u64,
-    steps: &mut u64,
-) -> Result<Watched, Verdict> {
-    search::find_order(replay, steps_max, steps)?;
-    watches::check(replay).map_err(Verdict::Invalid)
 }
 
 /// Like [`check_closed_world`], for histories in which unrecorded clients also wrote, so that there

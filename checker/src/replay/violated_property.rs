@@ -36,10 +36,13 @@ pub fn of_mismatch(
         replay.tree.rewind(zxid);
     }
     let request = match item {
-        ItemKind::Unattributed(_) => None,
+        ItemKind::Unattributed(_) | ItemKind::Required(_) => None,
         ItemKind::Transaction(request) | ItemKind::Read(request) => Some(request),
     };
     let finding = match (why, item) {
+        (&Mismatch::Unmet(index), _) | (Mismatch::Differs(_), ItemKind::Required(index)) => {
+            return replay.objections[index as usize].violation.clone();
+        }
         (Mismatch::NothingPlaced, ItemKind::Unattributed(unattributed)) => of_unattributed(
             replay,
             zxid,

@@ -11,6 +11,7 @@ use crate::replay::candidates::CandidateIndex;
 use crate::replay::causes::Reach;
 use crate::replay::changes::{Change, causes, creates_ephemeral, may_create_name};
 use crate::replay::observations::Observation;
+use crate::replay::requirements::{Influences, Requirement};
 use std::cmp::Reverse;
 
 impl Search<'_, '_, '_> {
@@ -29,6 +30,9 @@ impl Search<'_, '_, '_> {
         // A read sees the write at its own zxid.
         let bound = match (item, why) {
             (ItemKind::Read(_), Mismatch::Differs(_)) => place.saturating_add(1),
+            (_, &Mismatch::Unmet(index)) => {
+                self.replay.objections[index as usize].required.since() + 1
+            }
             (_, _) => place,
         };
         for number in self.candidates_for(item, why) {
@@ -153,6 +157,9 @@ impl Search<'_, '_, '_> {
             (Mismatch::NothingPlaced, ItemKind::Unattributed(unattributed)) => {
                 self.ephemeral_creators(unattributed as usize)
             }
+            (&Mismatch::Unmet(index), _) => {
+                self.candidates_to_meet(&self.replay.objections[index as usize].required)
+            }
             (_, _) => {
                 let mut found = Vec::new();
                 for change in self.changes_for(item, why) {
@@ -164,6 +171,25 @@ impl Search<'_, '_, '_> {
         found.sort_unstable_by_key(|&number| (self.replay.candidate(number).low, number));
         found.dedup();
         found
+    }
+
+    fn candidates_to_meet(&self, required: &Requirement) -> Vec<CandidateIndex> {
+        let Influences {
+            mut helpful,
+            harmful,
+        } = self.replay.influences(required);
+        // The name of a sequential node depends on the siblings that were created before it.
+        let name = self.replay.tree.paths.name(required.path);
+        let is_sequential = helpful
+            .iter()
+            .chain(&harmful)
+            .filter_map(|&number| self.replay.candidate_op(number))
+            .any(|op| may_create_name(op, name));
+        if is_sequential && let Some(change) = self.earlier_children(Change::Created(required.path))
+        {
+            self.replay.providers(change, Reach::Now, &mut helpful);
+        }
+        helpful
     }
 
     fn changes_for(&self, item: ItemKind, why: &Mismatch) -> Vec<Change> {
@@ -179,7 +205,7 @@ impl Search<'_, '_, '_> {
                     .into_iter()
                     .collect();
             }
-            (Mismatch::Misplaced(_, None) | Mismatch::AfterEnd, _)
+            (Mismatch::Misplaced(_, None) | Mismatch::AfterEnd | Mismatch::Unmet(_), _)
             | (Mismatch::NothingPlaced | Mismatch::OtherChange(_), _) => return Vec::new(),
         };
         let mut changes = needed_changes(diff, &self.replay.tree.paths);

@@ -8,7 +8,8 @@ use crate::model::{Paths, SessionIndex};
 use crate::replay::apply::{ItemKind, Replay};
 use crate::replay::candidates::{CandidateIndex, Candidates};
 use crate::replay::changes::{Aspect, child_list, create_counter, creates_ephemeral, node_state};
-use crate::replay::prepared_history::PreparedHistory;
+use crate::replay::prepared_history::{PreparedHistory, Role};
+use crate::replay::requirements::Objection;
 use rustc_hash::FxHashMap;
 
 pub struct SearchIndex {
@@ -22,8 +23,6 @@ pub struct SearchIndex {
 
 impl SearchIndex {
     pub fn of(replay: &mut Replay<'_, '_>) -> SearchIndex {
-        // This must run before the ranges of session ends are narrowed, because `neighbours` takes
-        // a missing upper bound to mean that the session has no completed close.
         let neighbours = neighbours(replay.prepared, &replay.candidates);
         let paths = &mut replay.tree.paths;
         session_ends::narrow(replay.prepared, paths, &mut replay.candidates);
@@ -51,11 +50,10 @@ fn neighbours(
             neighbours[before as usize][1] = Some(number);
         }
     }
-    for (session, &end) in prepared.sessions.iter().zip(&candidates.end_of) {
-        let siblings = &candidates.of_session[list[end as usize].session as usize];
-        if session.close_sent.is_some()
-            && list[end as usize].high == i64::MAX
-            && let [.., last, _] = siblings[..]
+    for request in prepared.with_role(Role::Indeterminate) {
+        if matches!(request.op, Op::Close)
+            && let Some(siblings) = candidates.of_session.get(request.session as usize)
+            && let [.., last, end] = siblings[..]
         {
             neighbours[end as usize][0] = Some(last);
             neighbours[last as usize][1] = Some(end);
@@ -87,6 +85,7 @@ fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
                     concerned.extend(ephemerals.get(&request.session).into_iter().flatten());
                 }
             }
+            ItemKind::Required(_) => {}
             ItemKind::Read(request) => {
                 let request = prepared.request(request);
                 let path = request.path;
@@ -106,6 +105,16 @@ fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
             let list = marks.entry(aspect).or_default();
             if list.last() != Some(&zxid) {
                 list.push(zxid);
+            }
+        }
+    }
+    for Objection { required, .. } in &replay.objections {
+        for aspect in [node_state(required.path), child_list(required.path)] {
+            let list = marks.entry(aspect).or_default();
+            for zxid in [required.since(), required.zxid] {
+                if let Err(at) = list.binary_search(&zxid) {
+                    list.insert(at, zxid);
+                }
             }
         }
     }

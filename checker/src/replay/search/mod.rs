@@ -432,10 +432,12 @@ impl Search<'_, '_, '_> {
             // `alternatives` adds the candidates that could have made this change but are assigned
             // to other zxids.
             (Mismatch::NothingPlaced, _) => {}
-            (Mismatch::AfterEnd | Mismatch::OtherChange(_), _) => {
-                unreachable!(
-                    "only a transaction can be AfterEnd, and only an unattributed change can be OtherChange"
-                )
+            (&Mismatch::Unmet(index), _) => {
+                let required = &self.replay.objections[index as usize].required;
+                holders.extend(self.replay.influences(required).harmful);
+            }
+            (Mismatch::AfterEnd | Mismatch::OtherChange(_) | Mismatch::Differs(_), _) => {
+                unreachable!("this kind of item cannot have this mismatch")
             }
         }
         Conflict { relevant, holders }

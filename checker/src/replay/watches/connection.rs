@@ -22,16 +22,19 @@ pub struct Connection<'h> {
     /// Whether the history contains the start of the connection. If not, the connection may have
     /// watches that were registered before the recording began.
     pub beginning_recorded: bool,
-    /// Whether the recorder omits this connection's notifications from here on.
+    /// Whether this connection's watches are not checked from here on, because the recorder omits
+    /// its notifications or because it is suspended.
     pub omitted: bool,
+    /// Whether a mismatch on this connection has caused an objection to the order.
+    pub is_suspended: bool,
     pub(super) registered: BTreeMap<WatchKey<'h>, Registration>,
     /// The registered watches that must fire, each with the zxid of the event that fires it next.
     pub(super) due: BTreeSet<(i64, WatchKey<'h>)>,
     /// The registered watches whose last notification matches more than one event.
     pub(super) ambiguous: BTreeSet<WatchKey<'h>>,
     /// Whether the server sends zxids in notifications. Such servers also keep several watch modes
-    /// per path.
-    pub sends_zxids: bool,
+    /// per path. None if the connection has no notifications.
+    pub sends_zxids: Option<bool>,
     /// One-shot watches that have fired, each with the records of its registration and
     /// notification.
     pub consumed: BTreeMap<WatchKey<'h>, Vec<u32>>,
@@ -53,6 +56,14 @@ pub struct Connection<'h> {
 }
 
 impl<'h> Connection<'h> {
+    pub fn suspended() -> Self {
+        Connection {
+            omitted: true,
+            is_suspended: true,
+            ..Connection::default()
+        }
+    }
+
     pub fn at(&self, key: WatchKey<'h>) -> Option<&Registration> {
         self.registered.get(&key)
     }
@@ -143,7 +154,7 @@ impl<'h> Connection<'h> {
     /// Marks other watches on the same path as possibly removed if the given watch may have
     /// replaced them. This applies only to servers that keep one watch mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
-        if !self.sends_zxids {
+        if self.sends_zxids != Some(true) {
             for &other in scope.displaces() {
                 self.make_uncertain((other, path));
             }

@@ -6,6 +6,17 @@ use super::registration::{Notification, Scope, Trigger, Triggers, WatchKey};
 use crate::history::{Body, EventType, Op, SessionEvent, WatchMode};
 use crate::model::{Event, PathId};
 use crate::replay::apply::Replay;
+use crate::replay::requirements::{Condition, Requirement};
+
+/// How the notifications of a watch are matched with its events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Matching {
+    /// A missing notification identifies its event.
+    Exact,
+    /// The notifications of a persistent watch have no zxids. If one is missing, it is unknown
+    /// which, so an event that another order might lack is optional.
+    ByCount,
+}
 
 /// Makes the tree record the events of the watched paths.
 pub fn watch_paths(replay: &mut Replay<'_, '_>) {
@@ -53,7 +64,11 @@ pub fn events<'r>(replay: &'r Replay<'_, '_>, path: &str) -> &'r [Event] {
     tree.paths.find(path).map_or(&[], |path| tree.events(path))
 }
 
-pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Triggers {
+pub fn triggers(
+    replay: &Replay<'_, '_>,
+    (scope, path): WatchKey<'_>,
+    matching: Matching,
+) -> Triggers {
     let tree = &replay.tree;
     let Some(path) = tree.paths.find(path) else {
         return Triggers::default();
@@ -64,7 +79,7 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
     };
     let mut triggers = Vec::new();
     for path in paths {
-        let readable = !tree.was_ever_restricted(path) && !replay.could_have_acl(path);
+        let readable = !replay.could_be_restricted(path);
         triggers.extend(
             tree.events(path)
                 .iter()
@@ -78,8 +93,38 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
                 }),
         );
     }
+    if matching == Matching::ByCount {
+        for trigger in triggers.iter_mut().filter(|trigger| trigger.must) {
+            trigger.must = require_absence(replay, trigger, i64::MAX)
+                .is_none_or(|required| !replay.may_be_met(&required));
+        }
+    }
     triggers.sort_by_key(|trigger| (trigger.zxid, trigger.path));
     Triggers::new(triggers)
+}
+
+/// Returns what a missing notification of `trigger` requires of the order, if the client has not been
+/// notified of anything after the zxid `silent_since`. Returns None if a client saw the event.
+pub fn require_absence(
+    replay: &Replay<'_, '_>,
+    trigger: &Trigger,
+    silent_since: i64,
+) -> Option<Requirement> {
+    let &Trigger {
+        zxid, event, path, ..
+    } = trigger;
+    let (count, since) = if silent_since < zxid {
+        (0, silent_since)
+    } else {
+        let events = replay.events_between(event, path, zxid - 1, zxid);
+        (events.count() - 1, zxid - 1)
+    };
+    (count > 0 || replay.transaction_at(zxid).is_some()).then_some(Requirement {
+        zxid,
+        event,
+        path,
+        condition: Condition::AtMost { count, since },
+    })
 }
 
 /// True if a notification may come from an indeterminate write or a session end. The replay may
@@ -92,20 +137,29 @@ pub fn may_be_unseen(replay: &Replay<'_, '_>, notified: Notification) -> bool {
 /// True if an indeterminate write or a session end could have changed a path, or if its ACL may
 /// have suppressed a notification.
 pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
+    replay.tree.paths.find(path).is_some_and(|path| {
+        replay.prepared.is_gamekeeper() && replay.could_be_restricted(path)
+            || could_have_changed(replay, path)
+    })
+}
+
+/// True if an indeterminate write or a session end could have fired a one-shot watch on a path while
+/// its ACL suppressed the notification.
+pub fn may_fire_unnoticed(replay: &Replay<'_, '_>, path: &str) -> bool {
+    let path = replay.tree.paths.find(path);
+    path.is_some_and(|path| replay.could_be_restricted(path) && could_have_changed(replay, path))
+}
+
+fn could_have_changed(replay: &Replay<'_, '_>, path: PathId) -> bool {
     let events = [
         EventType::NodeCreated,
         EventType::NodeDeleted,
         EventType::NodeDataChanged,
         EventType::NodeChildrenChanged,
     ];
-    let path = replay.tree.paths.find(path);
-    path.is_some_and(|path| {
-        let closed = replay.tree.was_ever_restricted(path) || replay.could_have_acl(path);
-        closed && replay.prepared.is_gamekeeper()
-            || events
-                .into_iter()
-                .any(|event| replay.could_have_fired(event, path))
-    })
+    events
+        .into_iter()
+        .any(|event| replay.could_have_fired(event, path))
 }
 
 /// Returns the missed event that a setWatches served at `zxid` must report to a client that had

@@ -7,12 +7,16 @@
 //! without a timeout. An open history, in which unrecorded clients also write, has no such order.
 //! There, a notification only needs a watch that has not fired yet.
 //!
+//! The check accepts whatever a candidate could have caused at any zxid. A mismatch that another
+//! order could still avoid becomes an [`Objection`] instead of a violation.
+//!
 //! | module | contains |
 //! |---|---|
 //! | `registration` | a registered watch, the events it fires on, and those its client was notified of |
 //! | `connection` | the watches of a connection |
 //! | `events` | the events of each path, from the replay |
 //! | `notification` | checks a notification |
+//! | `objections` | what a mismatch requires of another order |
 //! | `reconnect` | new connections, and watches registered again by setWatches |
 //!
 //! See P10 to P12 and P20 in `docs/sim/checker.md`.
@@ -20,19 +24,22 @@
 mod connection;
 mod events;
 mod notification;
+mod objections;
 mod reconnect;
 mod registration;
 
 use super::apply::Replay;
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
+use super::requirements::Objection;
 use crate::evaluations::Evaluations;
 use crate::history::{Body, ErrorCode, History, Op, Record, SessionEvent, WatchMode};
 use crate::model::CONFIG;
 use crate::verdict::{Property, Violation};
 use connection::Connection;
+use events::Matching;
 pub use events::watch_paths;
 use registration::{NodeExistence, Origin, Registration, Scope, Trigger, Triggers, WatchKey};
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 use std::rc::Rc;
 
 struct Watcher<'c, 'h> {
@@ -40,10 +47,12 @@ struct Watcher<'c, 'h> {
     /// The complete replay; None for an open history.
     order: Option<&'c Replay<'c, 'h>>,
     connections: FxHashMap<u32, Connection<'h>>,
-    triggers: FxHashMap<WatchKey<'h>, Rc<Triggers>>,
-    /// Connections whose server sends zxids in notifications: the key is the process and the
-    /// index of the record that begins the connection (0 if there is no such record).
-    connections_with_zxids: FxHashSet<(u32, u32)>,
+    triggers: FxHashMap<(WatchKey<'h>, Matching), Rc<Triggers>>,
+    /// For each connection with notifications, whether its server sends their zxids. The key is the
+    /// process and the index of the record that begins the connection (0 if there is no such record).
+    sends_zxids: FxHashMap<(u32, u32), bool>,
+    /// The mismatches that another order might avoid.
+    objections: Vec<Objection>,
     /// One entry per completed write, sorted by zxid. Each entry holds the zxid and, among all
     /// writes at or below that zxid, the one that was invoked last.
     sent: Vec<(i64, RequestIndex)>,
@@ -57,14 +66,37 @@ pub struct Watched {
     pub evaluations: Evaluations,
 }
 
+/// Why an order does not explain the notifications.
+pub enum Unexplained {
+    /// No order explains them.
+    Violation(Box<Violation>),
+    /// Another order might explain them. There is at least one objection.
+    Objections(Vec<Objection>),
+}
+
+impl Unexplained {
+    /// Returns the violation, for an order that is known to be the real one.
+    pub fn into_violation(self) -> Box<Violation> {
+        match self {
+            Unexplained::Violation(violation) => violation,
+            Unexplained::Objections(mut objections) => objections.swap_remove(0).violation,
+        }
+    }
+}
+
 /// Checks P10, P11, P12 and P20.
 ///
 /// # Errors
-/// The first violation.
-pub fn check<'c, 'h>(replay: &'c Replay<'c, 'h>) -> Result<Watched, Box<Violation>> {
+/// The first violation that holds in every order, or else the objections to this order.
+pub fn check<'c, 'h>(replay: &'c Replay<'c, 'h>) -> Result<Watched, Unexplained> {
     let mut watcher = Watcher::of(replay.prepared, Some(replay));
     watcher.sent = sent_last(replay.prepared);
-    watcher.run()
+    let watched = watcher.run().map_err(Unexplained::Violation)?;
+    if watcher.objections.is_empty() {
+        Ok(watched)
+    } else {
+        Err(Unexplained::Objections(watcher.objections))
+    }
 }
 
 /// Checks P11 and P12 in an open history.
@@ -102,19 +134,20 @@ fn sent_last(prepared: &PreparedHistory<'_>) -> Vec<(i64, RequestIndex)> {
     sent
 }
 
-/// Computes [`Watcher::connections_with_zxids`].
-fn connections_with_zxids(history: &History) -> FxHashSet<(u32, u32)> {
+/// Computes [`Watcher::sends_zxids`].
+fn find_zxid_senders(history: &History) -> FxHashMap<(u32, u32), bool> {
     let mut begins: FxHashMap<u32, u32> = FxHashMap::default();
-    let mut connections_with_zxids = FxHashSet::default();
+    let mut sends_zxids = FxHashMap::default();
     for (index, record) in (0u32..).zip(&history.records) {
         let process = record.process;
         if ends_connection(&record.body) {
             begins.insert(process, index);
-        } else if matches!(record.body, Body::Notify { zxid, .. } if zxid > 0) {
-            connections_with_zxids.insert((process, begins.get(&process).copied().unwrap_or(0)));
+        } else if let Body::Notify { zxid, .. } = record.body {
+            let begin = begins.get(&process).copied().unwrap_or(0);
+            *sends_zxids.entry((process, begin)).or_default() |= zxid > 0;
         }
     }
-    connections_with_zxids
+    sends_zxids
 }
 
 /// True if the record ends a connection, and with it all watches.
@@ -156,17 +189,18 @@ impl<'c, 'h> Watcher<'c, 'h> {
             order,
             connections: FxHashMap::default(),
             triggers: FxHashMap::default(),
-            connections_with_zxids: connections_with_zxids(prepared.history),
+            sends_zxids: find_zxid_senders(prepared.history),
+            objections: Vec::new(),
             sent: Vec::new(),
             matched: 0,
             evaluations: Evaluations::default(),
         }
     }
 
-    fn run(mut self) -> Result<Watched, Box<Violation>> {
-        for &(process, begin) in &self.connections_with_zxids {
+    fn run(&mut self) -> Result<Watched, Box<Violation>> {
+        for (&(process, begin), &sends_zxids) in &self.sends_zxids {
             if begin == 0 {
-                self.connections.entry(process).or_default().sends_zxids = true;
+                self.connections.entry(process).or_default().sends_zxids = Some(sends_zxids);
             }
         }
         let history = self.prepared.history;
@@ -193,7 +227,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         }
         Ok(Watched {
             notifications: self.matched,
-            evaluations: self.evaluations,
+            evaluations: std::mem::take(&mut self.evaluations),
         })
     }
 
@@ -228,7 +262,10 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 Op::RemoveWatches { watches, .. } | Op::CheckWatches { watches, .. },
                 Some(Err(ErrorCode::NO_WATCHER)),
             ) => {
-                let zxid = self.order.map_or(0, |_| request.zxid);
+                let zxid = match self.order {
+                    Some(order) if !events::may_fire_unnoticed(order, path) => request.zxid,
+                    Some(_) | None => 0,
+                };
                 let registered_by = connection.registered_by(path, *watches, zxid);
                 if let Some(registered) = registered_by {
                     let indices = [registered, request.invoke, index];
@@ -292,7 +329,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
             .count_if(!connection.due.is_empty(), Property::WatchBeforeData);
         if let Some(key) = connection.overdue(zxid, after_set_watches) {
             let how = format!("a response at {zxid:#x}");
-            return Err(self.missed_notification(process, key, &[request.invoke, index], &how));
+            return self.report_missed(process, key, &[request.invoke, index], &how);
         }
         connection.completed(zxid, after_set_watches);
         Ok(())
@@ -306,14 +343,19 @@ impl<'c, 'h> Watcher<'c, 'h> {
 
     fn register(&mut self, process: u32, key: WatchKey<'h>, origin: Origin) {
         let order = self.order;
-        let triggers = self.triggers.entry(key).or_insert_with(|| {
-            let triggers = order.map(|replay| events::triggers(replay, key));
-            Rc::new(triggers.unwrap_or_default())
-        });
         let connection = self.connections.entry(process).or_default();
         if connection.omitted {
             return;
         }
+        let matching = if !key.0.is_one_shot() && connection.sends_zxids == Some(false) {
+            Matching::ByCount
+        } else {
+            Matching::Exact
+        };
+        let triggers = self.triggers.entry((key, matching)).or_insert_with(|| {
+            let triggers = order.map(|replay| events::triggers(replay, key, matching));
+            Rc::new(triggers.unwrap_or_default())
+        });
         connection.displace_others(key);
         let mut fresh = Registration::new(triggers.clone(), origin);
         if let Some(known) = connection.take(key) {
@@ -333,15 +375,17 @@ impl<'c, 'h> Watcher<'c, 'h> {
         connection.put(key, fresh);
     }
 
-    /// The violation for a notification that is missing or late.
-    fn missed_notification(
-        &self,
+    /// Reports a notification that is missing or late.
+    fn report_missed(
+        &mut self,
         process: u32,
         key: WatchKey<'h>,
         records: &[u32],
         how: &str,
-    ) -> Box<Violation> {
+    ) -> Result<(), Box<Violation>> {
         let registration = self.connections[&process].at(key);
+        let required =
+            registration.and_then(|registration| self.require_no_due_event(registration));
         let (record, trigger) = registration
             .and_then(|each| Some((each.origin.record, *each.due()?)))
             .expect("an overdue watch has a due event");
@@ -371,7 +415,11 @@ impl<'c, 'h> Watcher<'c, 'h> {
             trigger.zxid
         );
         let indices = [&[record], records, late.as_slice()].concat();
-        self.violation(property, &indices, reason)
+        self.report(
+            process,
+            required,
+            self.violation(property, &indices, reason),
+        )
     }
 
     /// Finds a notification for `trigger` that arrived on the same connection after the last of

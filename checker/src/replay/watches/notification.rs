@@ -8,7 +8,8 @@ use super::registration::{NodeExistence, Notification, Trigger, Unexpected, keys
 use super::{Watcher, events};
 use crate::evaluations::Exemption;
 use crate::history::EventType;
-use crate::model::{Access, NO_PATH, READ};
+use crate::model::NO_PATH;
+use crate::replay::requirements::{Condition, Requirement};
 use crate::verdict::{Property, Violation};
 
 enum Cause {
@@ -44,18 +45,22 @@ impl<'h> Watcher<'_, 'h> {
         event: EventType,
         path: &'h str,
     ) -> Result<(), Box<Violation>> {
-        if self.connections.entry(process).or_default().omitted {
+        let connection = self.connections.entry(process).or_default();
+        if connection.omitted && !connection.is_suspended {
             return Ok(());
         }
         self.matched += 1;
         self.check_in_time(index, process, zxid, path)?;
-        self.check_fired(index, zxid, event, path)?;
         let number = self.order.and_then(|order| order.tree.paths.find(path));
         let notified = Notification {
             zxid,
             event,
             path: number.unwrap_or(NO_PATH),
         };
+        self.check_fired(index, process, notified, path)?;
+        if self.connections[&process].is_suspended {
+            return Ok(());
+        }
         let cause = self.cause_of(index, process, notified, path);
         let is_for_restored_watch = self.is_being_restored(process, zxid, event, path);
         let connection = self.connections.entry(process).or_default();
@@ -92,7 +97,12 @@ impl<'h> Watcher<'_, 'h> {
                 });
                 Ok(())
             }
-            Cause::None => self.unexplained(index, process, notified, path),
+            Cause::None => self
+                .unexplained(index, process, notified, path)
+                .or_else(|violation| {
+                    let required = self.require_match(process, notified, path);
+                    self.report(process, required, violation)
+                }),
         }
     }
 
@@ -179,22 +189,21 @@ impl<'h> Watcher<'_, 'h> {
     /// Checks P12: if a completed write has the zxid of a notification, that write must have caused
     /// the reported event.
     fn check_fired(
-        &self,
+        &mut self,
         index: u32,
-        zxid: i64,
-        event: EventType,
+        process: u32,
+        notified: Notification,
         path: &str,
     ) -> Result<(), Box<Violation>> {
+        let Notification { zxid, event, .. } = notified;
         if zxid <= 0 {
             return Ok(());
         }
         let Some(order) = self.order else {
             return Ok(());
         };
-        if events::events(order, path)
-            .iter()
-            .any(|fired| (fired.zxid, fired.event) == (zxid, event))
-        {
+        let mut fired = order.events_between(event, notified.path, zxid - 1, zxid);
+        if fired.next().is_some() {
             return Ok(());
         }
         let Some(other) = order.transaction_at(zxid) else {
@@ -206,7 +215,8 @@ impl<'h> Watcher<'_, 'h> {
             event.name()
         );
         let indices = [other.invoke, other.done, index];
-        Err(self.violation(Property::WatchNotSpurious, &indices, reason))
+        let violation = self.violation(Property::WatchNotSpurious, &indices, reason);
+        self.report(process, self.require_another_event(notified), violation)
     }
 
     /// Builds the violation for a notification that matches no watch.
@@ -288,26 +298,26 @@ impl<'h> Watcher<'_, 'h> {
         let identities = connection.identities;
         if let Some(key) = connection.overdue(zxid - 1, true) {
             let how = format!("a notification for zxid {zxid:#x}");
-            return Err(self.missed_notification(process, key, &[index], &how));
+            return self.report_missed(process, key, &[index], &how);
         }
         let (Some(order), Some(identities), Some(of)) = (self.order, identities, of) else {
             return Ok(());
         };
-        let is_denied = |acl| order.tree.acls.access(acl, READ, identities) == Access::No;
-        // A multi that deletes and recreates a node can cause one event under several ACLs.
-        let mut causes = order
-            .tree
-            .events(of.path)
-            .iter()
-            .filter(|fired| (fired.zxid, fired.event) == (of.zxid, of.event));
         let is_restricted = of
             .acl
             .is_some_and(|acl| !order.tree.acls.world_readable(acl));
         self.evaluations
             .count_if(is_restricted, Property::AccessControl);
-        if of.acl.is_some_and(is_denied) && causes.all(|cause| is_denied(cause.acl)) {
+        let required = Requirement {
+            zxid: of.zxid,
+            event: of.event,
+            path: of.path,
+            condition: Condition::Readable(identities),
+        };
+        if is_restricted && !order.is_met(&required) {
             let reason = "a client was notified of a node that it may not read".to_string();
-            return Err(self.violation(Property::AccessControl, &[record, index], reason));
+            let violation = self.violation(Property::AccessControl, &[record, index], reason);
+            return self.report(process, Some(required), violation);
         }
         Ok(())
     }

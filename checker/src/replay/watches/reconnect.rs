@@ -67,7 +67,7 @@ impl<'h> Watcher<'_, 'h> {
             | SessionEvent::Abandoned { .. } => {
                 *connection = Connection {
                     beginning_recorded: true,
-                    sends_zxids: self.connections_with_zxids.contains(&(process, index)),
+                    sends_zxids: self.sends_zxids.get(&(process, index)).copied(),
                     ..Connection::default()
                 }
             }

@@ -249,6 +249,8 @@ pub struct Origin {
 #[derive(Debug, Clone)]
 pub struct Registration {
     pub origin: Origin,
+    /// The client has not been notified of any event after this zxid; `i64::MAX` if that is unknown.
+    pub silent_since: i64,
     triggers: Rc<Triggers>,
     cursors: Vec<Cursor>,
 }
@@ -271,6 +273,7 @@ impl Registration {
         let notified = Vec::new();
         Registration {
             origin,
+            silent_since: origin.zxid,
             triggers,
             cursors: vec![Cursor { at, notified }],
         }
@@ -335,20 +338,25 @@ impl Registration {
             );
         }
         of.dedup();
-        match (next.is_empty(), unseen) {
-            (true, false) => return None,
-            (true, true) => return Some(Vec::new()),
-            (false, true) => {
-                of.clear();
-                let stay: Vec<Cursor> = self
-                    .cursors
-                    .iter()
-                    .filter(|stay| !next.contains(stay))
-                    .cloned()
-                    .collect();
-                next.extend(stay);
-            }
-            (false, false) => {}
+        if next.is_empty() && !unseen {
+            return None;
+        }
+        self.silent_since = match notified.zxid {
+            ..=0 => i64::MAX,
+            zxid => zxid.max(self.silent_since),
+        };
+        if next.is_empty() {
+            return Some(Vec::new());
+        }
+        if unseen {
+            of.clear();
+            let stay: Vec<Cursor> = self
+                .cursors
+                .iter()
+                .filter(|stay| !next.contains(stay))
+                .cloned()
+                .collect();
+            next.extend(stay);
         }
         if next.len() > CURSORS_MAX {
             next = self.earliest_cursor();

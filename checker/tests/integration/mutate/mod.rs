@@ -8,7 +8,7 @@ mod node;
 mod order;
 mod persistent_watch;
 mod read;
-mod watch;
+pub mod watch;
 
 pub use crate::rng::Rng;
 use gamekeeper_checker::Property;
