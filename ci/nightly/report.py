@@ -27,6 +27,8 @@ PAGE = OUT / "report/report.md"
 # The report's copy of the history, to which the page links.
 HISTORY_COPY = PAGE.with_name("history")
 UNDECIDED_PERCENT_MAX = 1
+# How the checker begins the reason for `unknown` if it has neither explained nor confirmed a mismatch.
+POSSIBLE_VIOLATION = "possible violation of"
 # The CPU time for shrinking one failure, and for all failures of a run.
 SHRINK_SECONDS = 120
 SHRINK_SECONDS_TOTAL = 1200
@@ -170,6 +172,8 @@ class Findings:
     def list_problems(self):
         if unlisted := self.list_failures():
             yield f"Failures that are listed neither as known nor as fixed: {len(unlisted)}."
+        if count := sum(failure["count"] for failure in self.undecided if POSSIBLE_VIOLATION in failure["signature"]):
+            yield f"Runs with a possible violation that the checker could not decide: {count}."
         yield from misses.list_problems(self.history, self.plan.started)
         yield from self.history.problems
 

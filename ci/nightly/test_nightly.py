@@ -394,6 +394,12 @@ class NightlyTest(unittest.TestCase):
         self.assertIn("12 of 1200", self.expect([], "--budget 25 --first 0", outcomes=outcomes))
         self.expect(["Over 1%"], "sweep-0 report", outcomes=outcomes | {12: VACUOUS})
 
+    def test_one_possible_violation_fails(self):
+        why = "possible violation of P12 watch-not-spurious at record 7 (no watch): the search reached its limit"
+        outcomes = {3: UNKNOWN | {"why": why}}
+        page = self.expect(["could not decide: 1."], "--budget 25 --first 0", outcomes=outcomes)
+        self.assertIn("sim --seed 3", page)
+
     def test_shards_share_the_budget(self):
         for shards in (1, 3):
             # Four runs check the story.
