@@ -15,7 +15,7 @@
 #   --controls DIR    with --regressions, copy the results of the sweeps without a mutant to DIR
 #   --jobs COUNT      the number of parallel runs (default: one per core)
 #
-# A patch with a line "# search: NAME" is run against that test of core/src/replication instead.
+# A patch with a line "# search: NAME" is run against that test of core/src/replication or server/directory instead.
 # A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
 # A seed counts only if it is valid without the mutant. docs/sim/mutants.md explains the results.
 #
@@ -144,7 +144,7 @@ apply_patch() {
 }
 
 check_patches() {
-    local name patch scenario search searches=core/src/replication
+    local name patch scenario search searches=(core/src/replication server/directory)
     scratch=$(mktemp -d)
     trap 'rm -rf "$scratch"' EXIT
     git -C "$scratch" init -q
@@ -157,7 +157,7 @@ check_patches() {
         scenario=$(header scenario "$patch")
         [ -z "$scenario" ] || [ -e "$scenario" ] || complain "$patch names $scenario, which does not exist"
         search=$(header search "$patch")
-        grep -rq "^fn $search" $searches || complain "$patch names the test $search, which is not in $searches"
+        grep -rq "^fn $search" "${searches[@]}" || complain "$patch names the test $search, which is not in ${searches[*]}"
     done
 }
 
@@ -203,8 +203,9 @@ results() { python3 "$here/ci/mutants/results.py" "$@"; }
 
 # MUTANT TEST: runs a search, which must find a violation.
 run_search() {
-    local name=$1 log=$root/$1.log tried
-    FULL_TESTS=1 cargo test --profile quick --locked -p gamekeeper-core --lib "::$2" >"$log" 2>&1 || true
+    local name=$1 log=$root/$1.log tried target=(-p gamekeeper-core --lib)
+    grep -rq "^fn $2" core/src/replication || target=(-p gamekeeper-directory --test integration)
+    FULL_TESTS=1 cargo test --profile quick --locked "${target[@]}" "::$2" >"$log" 2>&1 || true
     tried=$(sed -n 's/^found after \([0-9]*\) .*/\1/p' "$log")
     [ -n "$tried" ] || { say "$name" - - "NOT FOUND (see $log)"; return 1; }
     say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$log" | tail -1)"

@@ -350,7 +350,8 @@ def check_regressions(job):
 
 
 def search_store(job):
-    test = ["cargo", "test", "--locked", "--profile", "quick", "-p", "gamekeeper-core", "--lib", STORE_TEST]
+    target = ["-p", "gamekeeper-directory", "--test", "integration"]
+    test = ["cargo", "test", "--locked", "--profile", "quick", *target, STORE_TEST]
     # Cargo has the same exit code for a failed build and a failed test.
     job.run(*test, "--no-run")
     seeds = {"STORE_SEARCH_FIRST": str(job.plan.first), "STORE_SEARCH_LIVES": str(STORE_LIVES)}

@@ -26,7 +26,7 @@ from workspace import CRATE, ROOT, Workspace
 
 # The packages whose tests run `core`, in the order in which they get the mutants. Those of the server use real sockets and time.
 SUITES = {
-    "core": ["gamekeeper-core"],
+    "core": ["gamekeeper-core", "gamekeeper-directory"],
     "server": ["gamekeeper", "gamekeeper-server", "gamekeeper-data"],
 }
 DRAW_COUNT = 60

@@ -1,8 +1,8 @@
 //! The production runtime: tokio's executor, sockets and timers, and the host's clocks and files.
 //!
 //! Sockets have TCP_NODELAY set, as in ZooKeeper, because frames are small and latency-sensitive.
-//! Timers have tokio's resolution of one millisecond and never fire early. `disk` implements a
-//! server's data directory.
+//! Timers have tokio's resolution of one millisecond and never fire early. `disk` executes
+//! operations on files.
 
 mod backoff;
 mod certificate;
@@ -22,7 +22,7 @@ mod version1;
 pub use listening_socket::ListeningSocket;
 
 use crate::backoff::BackoffCap;
-use crate::disk::TokioDisk;
+use crate::disk::{Opener, TokioDisk};
 use crate::listening_socket::BACKLOG;
 use crate::send_queue::{CLIENT_UNSENT_BYTES, LINK_UNSENT_BYTES, UnsentLimit, limit_unsent};
 use crate::tls::{Connection, Tls};
@@ -83,7 +83,7 @@ pub struct TokioRuntime {
     handle: Handle,
     origin: Instant,
     encrypted: Arc<Encrypted>,
-    accepts_lost_log: bool,
+    open_disk: Opener,
     prefers_ipv4: bool,
     /// The listen addresses whose backlog differs from the default.
     backlogs: BTreeMap<SocketAddr, u32>,
@@ -99,7 +99,7 @@ impl TokioRuntime {
             handle: Handle::current(),
             origin: Instant::now(),
             encrypted: Arc::default(),
-            accepts_lost_log: false,
+            open_disk: TokioDisk::open,
             prefers_ipv4: false,
             backlogs: BTreeMap::new(),
             link_silence_max: Duration::ZERO,
@@ -113,9 +113,9 @@ impl TokioRuntime {
         }
     }
 
-    /// Makes [`Runtime::disk`] use [`TokioDisk::open_without_log`].
-    pub fn accept_lost_log(&mut self) {
-        self.accepts_lost_log = true;
+    /// Makes [`Runtime::disk`] call `opener` instead of [`TokioDisk::open`].
+    pub fn set_disk_opener(&mut self, opener: Opener) {
+        self.open_disk = opener;
     }
 
     /// Makes listeners on a wildcard address accept only IPv4.
@@ -294,12 +294,7 @@ impl Runtime for TokioRuntime {
     }
 
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<TokioDisk> {
-        let log_dir = log_dir.map(AsRef::as_ref);
-        if self.accepts_lost_log {
-            TokioDisk::open_without_log(dir.as_ref(), log_dir)
-        } else {
-            TokioDisk::open(dir.as_ref(), log_dir)
-        }
+        (self.open_disk)(dir.as_ref(), log_dir.map(AsRef::as_ref))
     }
 }
 

@@ -6,14 +6,14 @@ use super::{ReadOptions, at, own_dir};
 use anyhow::bail;
 use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Zxid;
-use gamekeeper_core::base::disk::CORRUPT_PREFIX;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
     FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, check_complete, check_format,
     needs_whole_file, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
-use gamekeeper_tokio::disk::{TokioDisk, volume_of};
+use gamekeeper_directory::{self as directory, names};
+use gamekeeper_tokio::disk::volume_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -82,14 +82,14 @@ impl StoreDirs {
             .flatten()
             .flatten()
             .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
-            .filter(|(name, _)| !name.starts_with('.') && !name.ends_with(".tmp"))
+            .filter(|(name, _)| !name.starts_with('.') && !names::is_temp(name))
             .collect()
     }
 
     /// Like `all_files`, without those that a repair has set aside.
     fn files(&self) -> BTreeMap<String, PathBuf> {
         let mut files = self.all_files();
-        files.retain(|name, _| !name.starts_with(CORRUPT_PREFIX));
+        files.retain(|name, _| !names::is_set_aside(name));
         files
     }
 
@@ -117,7 +117,7 @@ impl StoreDirs {
     pub(super) fn dirs_with_data(&self) -> BTreeSet<PathBuf> {
         self.files()
             .iter()
-            .filter(|(name, _)| name.starts_with("log.") || name.starts_with("snap."))
+            .filter(|(name, _)| names::is_data(name))
             .filter_map(|(_, path)| Some(path.parent()?.into()))
             .collect()
     }
@@ -153,7 +153,7 @@ impl StoreDirs {
     ) -> anyhow::Result<ServerData> {
         self.check_formats()?;
         let dir = &self.dir;
-        match TokioDisk::check_log(dir, self.log_dir.as_deref()) {
+        match directory::check_log(dir, self.log_dir.as_deref()) {
             Err(error) if options.accept_loss && error.kind() == io::ErrorKind::InvalidData => {
                 warn!(
                     %error,
@@ -209,15 +209,13 @@ impl StoreDirs {
     /// returns the subdirectories. The links keep their content, because the store ignores
     /// subdirectories, and overwrites only files that the same process has created.
     pub fn preserve(&self, name: &str) -> io::Result<Vec<PathBuf>> {
-        let prefixes = ["log.", "snap.", "epoch.", "mark", CORRUPT_PREFIX];
         let link_files = |dir: &PathBuf| {
             let to = dir.join(name);
             fs::create_dir_all(&to)?;
             for entry in dir.read_dir()? {
                 let file = entry?.file_name();
-                let is_wanted = prefixes
-                    .iter()
-                    .any(|prefix| file.to_string_lossy().starts_with(prefix));
+                let shown = file.to_string_lossy();
+                let is_wanted = names::is_store(&shown) || names::is_set_aside(&shown);
                 let original = dir.join(&file);
                 let link = to.join(&file);
                 // The link exists if dataLogDir is another name for dataDir.
@@ -290,11 +288,10 @@ impl StoreDirs {
         }
         let mut files: Vec<_> = self.files().into_iter().collect();
         // Recovery reads no other file, so damage to one must not fail the copy.
-        let prefixes = ["log.", "snap.", "epoch.", "mark"];
-        files.retain(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
+        files.retain(|(name, _)| names::is_store(name));
         // Copy the high-water mark first: it states how long the log must be, and the log only
         // grows.
-        files.sort_by_key(|(name, _)| name != "mark");
+        files.sort_by_key(|(name, _)| name != names::MARK);
         let mut unreadable = 0;
         for (name, path) in files.iter().filter(|(_, path)| !path.is_dir()) {
             // The copy must be writable even if the original is not, so `fs::copy` is unsuitable.
@@ -325,7 +322,7 @@ impl StoreDirs {
     fn read_headers(&self) -> anyhow::Result<Vec<TxnHeader>> {
         let mut headers = Vec::new();
         for (name, path) in self.files() {
-            if !name.starts_with("log.") {
+            if !names::is_segment(&name) {
                 continue;
             }
             let bytes = fs::read(&path).map_err(|error| at(&path, error))?;
@@ -342,7 +339,7 @@ impl StoreDirs {
         let mut oldest_removed = None;
         for (name, path) in self.files() {
             let hex = name
-                .strip_prefix("snap.")
+                .strip_prefix(names::SNAPSHOT_PREFIX)
                 .and_then(|rest| rest.split('.').nth(1));
             let zxid = hex.and_then(|hex| u64::from_str_radix(hex, 16).ok());
             if let Some(zxid) = zxid.map(Zxid).filter(|zxid| *zxid > bound) {

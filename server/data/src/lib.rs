@@ -33,7 +33,9 @@ use gamekeeper_core::replication::zab::status::{Origin, Position};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, ImportedNode, Owner, StoredStat, path};
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
+use gamekeeper_directory as directory;
+use gamekeeper_directory::names::{EPOCH_A, EPOCH_B};
+use gamekeeper_tokio::disk::{DirectoryLock, volume_of};
 use std::fmt::Display;
 use std::fs;
 use std::io;
@@ -113,16 +115,16 @@ pub fn check_formats(cfg: &ZooCfg) -> anyhow::Result<()> {
 pub fn check_files(cfg: &ZooCfg) -> anyhow::Result<()> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
-    if TokioDisk::has_incomplete_import(&dir) {
+    if directory::has_incomplete_import(&dir) {
         return require_data(cfg);
     }
     let Err(missing) = StoreDirs::of(cfg).check_complete() else {
         return Ok(());
     };
     // If the log belongs to another server, report that instead of the missing file.
-    let explanation = TokioDisk::check_log(&dir, log_dir.as_deref()).and_then(|()| {
+    let explanation = directory::check_log(&dir, log_dir.as_deref()).and_then(|()| {
         let problem = format!("{missing}: are the right disks mounted?");
-        TokioDisk::explain(&problem, &dir, log_dir.as_deref())
+        directory::explain(&problem, &dir, log_dir.as_deref())
     });
     Err(at(
         &dir,
@@ -136,14 +138,14 @@ pub fn may_replace_log(cfg: &ZooCfg) -> bool {
     let dirs = StoreDirs::of(cfg);
     cfg.creates_dir
         && cfg.servers.len() > 1
-        && TokioDisk::is_log_lost(&dirs.dir, dirs.log_dir.as_deref())
+        && directory::is_log_lost(&dirs.dir, dirs.log_dir.as_deref())
         && dirs.check_complete() == Err(MissingFile::ReplaceableLog)
 }
 
 fn require_data(cfg: &ZooCfg) -> anyhow::Result<()> {
     StoreDirs::of(cfg).check_readable()?;
     let dir = own_dir(&cfg.data_dir);
-    if TokioDisk::has_incomplete_import(&dir) {
+    if directory::has_incomplete_import(&dir) {
         return Err(at(
             &dir,
             "an import did not finish: run the same `gamekeeper import` command again",
@@ -174,7 +176,7 @@ pub async fn import(
     }
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
-    if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
+    if has_data(cfg) && !directory::has_incomplete_import(&dir) {
         let occupied: Vec<_> = StoreDirs::of(cfg)
             .dirs_with_data()
             .into_iter()
@@ -254,7 +256,7 @@ pub async fn import(
         Ok(()) => {}
     }
     become_owner(cfg)?;
-    let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
+    let disk = directory::open_for_import(&dir, log_dir.as_deref());
     origin.is_manual = purpose != Purpose::Takeover;
     let disk = disk.and_then(|disk| origin::write(&dir, &origin).map(|()| disk));
     // The default record is that of a server that has never been in an ensemble.
@@ -376,7 +378,7 @@ pub async fn replace(
 ) -> anyhow::Result<()> {
     let dir = own_dir(&cfg.data_dir);
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
-    let disk = TokioDisk::open(&dir, log_dir.as_deref());
+    let disk = directory::open(&dir, log_dir.as_deref());
     store::write(&StoreDirs::of(cfg), disk, config, database, record).await
 }
 
@@ -389,7 +391,7 @@ pub async fn read_stopped(
     let log_dir = cfg.log_dir.as_deref().map(own_dir);
     require_data(cfg)?;
     become_owner(cfg)?;
-    let lock = TokioDisk::lock(&dir, log_dir.as_deref());
+    let lock = directory::lock(&dir, log_dir.as_deref());
     let lock = lock.map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => at(&dir, format!("{error}; stop the server first")),
         _ => at(&dir, error),
@@ -426,7 +428,7 @@ fn apache_dir(dir: &Path) -> PathBuf {
 /// Returns the directories of a Gamekeeper server, if `from` holds its files.
 fn find_store(from: &Path, from_logs: &Path) -> anyhow::Result<Option<StoreDirs>> {
     let has_epochs = |dir: &Path| {
-        ["epoch.a", "epoch.b"]
+        [EPOCH_A, EPOCH_B]
             .iter()
             .any(|name| dir.join(name).exists())
     };

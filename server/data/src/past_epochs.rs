@@ -11,6 +11,7 @@ use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Epoch;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use gamekeeper_core::replication::log::{FileContent, read_epochs, read_file};
+use gamekeeper_directory::names::{EPOCH_A, EPOCH_B};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -126,7 +127,7 @@ fn add_missed(epoch: Epoch) -> Epoch {
 /// Reads Gamekeeper's epoch record.
 fn read_record(dir: &Path, files: &BTreeSet<PathBuf>) -> anyhow::Result<Epoch> {
     let find = |name: &str| files.get(&dir.join(name));
-    if find("epoch.a").or(find("epoch.b")).is_none() {
+    if find(EPOCH_A).or(find(EPOCH_B)).is_none() {
         return Ok(Epoch::ZERO);
     }
     read_epochs(|name| read(find(name)?).ok())
@@ -140,7 +141,7 @@ fn read_record(dir: &Path, files: &BTreeSet<PathBuf>) -> anyhow::Result<Epoch> {
             }
         })
         .max()
-        .ok_or_else(|| anyhow!("epoch.a and epoch.b are corrupt or unreadable"))
+        .ok_or_else(|| anyhow!("{EPOCH_A} and {EPOCH_B} are corrupt or unreadable"))
 }
 
 /// Reads one of ZooKeeper's epoch files, which only a member of an ensemble writes.

@@ -12,6 +12,7 @@ use gamekeeper_core::replication::log::{
 };
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::txn;
+use gamekeeper_directory as directory;
 use gamekeeper_runtime::{Disk, Either, Runtime, race};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::disk::TokioDisk;
@@ -63,7 +64,7 @@ pub async fn read(
 ) -> anyhow::Result<ServerData> {
     let accept_loss = options.accept_loss;
     let disk =
-        TokioDisk::open_copy(dir).with_context(|| format!("cannot use {}", dir.display()))?;
+        directory::open_copy(dir).with_context(|| format!("cannot use {}", dir.display()))?;
     let (_, recovered) = OpenStore::open(disk, config).await?;
     let start = recovered.snapshot.as_ref().map(|(zxid, _)| *zxid);
     let log_end = recovered.tail.last().map(|entry| entry.zxid).or(start);

@@ -521,9 +521,12 @@ async fn run(
     if let Some(backlog) = cfg.client_backlog {
         runtime.set_backlog(cfg.client_addr, backlog);
     }
-    if is_log_lost {
-        runtime.accept_lost_log();
-    }
+    // Without an opener, the server would accept another server's log, or an outdated one.
+    runtime.set_disk_opener(if is_log_lost {
+        gamekeeper_directory::open_without_log
+    } else {
+        gamekeeper_directory::open
+    });
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
     settings.zab.origin = takeover::origin::reported(cfg)?;

@@ -10,6 +10,7 @@
 
 use crate::notify_systemd;
 use gamekeeper_config::{ZooCfg, own_dir};
+use gamekeeper_directory::names::OWN_ADDRESS;
 use std::fs;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -19,9 +20,6 @@ use tokio::net::lookup_host;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-
-/// The file with the name and its last local address. The store ignores names with a leading dot.
-const FILE: &str = ".own-address";
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,7 +44,7 @@ pub async fn wait_until_local(
         let reason = format!(
             "{name}, the host of server.{}, last resolved to {}, which is not an address of this machine. If \
              this machine is a clone, stop it. If the server has moved, correct DNS or wait for the DNS cache to \
-             expire; while DNS is down, delete gamekeeper/{FILE} from dataDir and restart. Behind \
+             expire; while DNS is down, delete gamekeeper/{OWN_ADDRESS} from dataDir and restart. Behind \
              NAT or a proxy, set quorumListenOnAllIPs=true",
             cfg.me,
             other.ip()
@@ -61,7 +59,7 @@ pub async fn wait_until_local(
 }
 
 fn load(cfg: &ZooCfg, name: &str) -> Option<SocketAddr> {
-    let text = fs::read_to_string(own_dir(&cfg.data_dir).join(FILE)).ok()?;
+    let text = fs::read_to_string(own_dir(&cfg.data_dir).join(OWN_ADDRESS)).ok()?;
     let addr = text.strip_prefix(name)?.strip_prefix(' ')?;
     addr.trim_end().parse().ok()
 }
@@ -73,7 +71,7 @@ pub fn save(cfg: &ZooCfg, addr: SocketAddr) -> io::Result<()> {
         let mut file = NamedTempFile::new_in(&dir)?;
         writeln!(file, "{name} {addr}")?;
         file.as_file().sync_all()?;
-        file.persist(dir.join(FILE))?;
+        file.persist(dir.join(OWN_ADDRESS))?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
 use gamekeeper_core::replication::zab::{BootError, ServerFile};
 use gamekeeper_core::server::recover::{RecoverError, force_new_ensemble};
 use gamekeeper_data::{self as data, ServerData, StoreDirs};
+use gamekeeper_directory::names::BEFORE_RECOVER_PREFIX;
 use gamekeeper_runtime::{Listener, Runtime};
 use gamekeeper_server::{probe, probe_accepted};
 use gamekeeper_tokio::TokioRuntime;
@@ -90,7 +91,7 @@ pub async fn recover(
 
 /// Keeps the original files where no server deletes them.
 fn preserve_files(cfg: &ZooCfg, new: EnsembleId) -> anyhow::Result<()> {
-    let dirs = StoreDirs::of(cfg).preserve(&format!("before-recover.{new}"));
+    let dirs = StoreDirs::of(cfg).preserve(&format!("{BEFORE_RECOVER_PREFIX}{new}"));
     let dirs = dirs.map_err(|error| {
         anyhow!(
             "cannot create hard links to keep the corrupt or unreadable files: {error}. Use `gamekeeper export \

@@ -21,7 +21,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 pub(super) const FILE_BYTES: u64 = SLOT_AT[1] + SLOT_BYTES;
 
 const SLOT_AT: [u64; 2] = [0, 4096];
-const SLOT_BYTES: u64 = 56;
+/// Length of one slot, bytes.
+pub const SLOT_BYTES: u64 = 56;
 const MAGIC: u64 = 0x0031_4b52_4d4b_4700;
 pub(super) const VERSION: u32 = 1;
 
@@ -191,7 +192,7 @@ impl HighWaterMarkWriter {
                 // The slot may be half written, so the next attempt must use the same one.
                 self.due = Some(now.plus_ms(LOG_MARK_MS));
             }
-            Err(failure) => return Some(Err(failure.fatal("mark"))),
+            Err(failure) => return Some(Err(failure.fatal(MARK))),
         }
         Some(Ok(()))
     }

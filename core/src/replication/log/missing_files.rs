@@ -9,7 +9,7 @@
 use super::epochs::COPY_BYTES_MAX;
 use super::high_water_mark::{FILE_BYTES, HighWaterMark};
 use super::inspect::read_epochs;
-use super::names::{self, FileKind};
+use super::names::{self, EPOCH_A, EPOCH_B, FileKind};
 use super::segment::{HEADER_BYTES, SegmentHeader};
 use crate::base::disk::CORRUPT_PREFIX;
 use crate::base::ids::Zxid;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MissingFile {
-    #[error("epoch.a and epoch.b are missing, although this server has stored transactions")]
+    #[error("{EPOCH_A} and {EPOCH_B} are missing, although this server has stored transactions")]
     Epochs,
     #[error("the log is missing, or is incomplete")]
     Log,
@@ -62,7 +62,7 @@ pub fn check_complete(
         }
     }
     let has = |name: &str| files.iter().any(|file| file == name);
-    if !has(names::EPOCH_A) && !has(names::EPOCH_B) {
+    if !has(EPOCH_A) && !has(EPOCH_B) {
         // The first start writes the epoch files before it stores any transaction.
         let is_new = !has_records && snapshots.is_empty();
         return is_new.then_some(()).ok_or(MissingFile::Epochs);

@@ -35,6 +35,7 @@
 //! | `recovery` | reads the directory, then applies plan and repair |
 //! | `space` | the disk reserve |
 //! | `store` | all of the above as one state machine |
+//! | `testing` | a simulated disk, and the check of the store's promises |
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileSnap`, `FileTxnSnapLog`.
 
@@ -46,7 +47,7 @@ mod interface;
 mod jobs;
 mod leftovers;
 mod missing_files;
-mod names;
+pub mod names;
 mod reader;
 mod record;
 mod recovery;
@@ -56,6 +57,7 @@ mod segment;
 mod snapshot_files;
 mod space;
 mod store;
+pub mod testing;
 mod version;
 mod writer;
 
@@ -63,6 +65,7 @@ mod writer;
 mod tests;
 
 pub use format_check::{HEADERS_BYTES_MAX, check_format, needs_whole_file};
+pub use high_water_mark::SLOT_BYTES as MARK_SLOT_BYTES;
 pub use inspect::{FileContent, read_epochs, read_file};
 pub use interface::{
     EpochRecord, InstallError, LogCommand, LogEvent, Recovered, StoreCommand, StoreConfig,

@@ -12,10 +12,16 @@ use crate::base::ids::Zxid;
 pub(super) const NUMBER_END: u64 = 1 << 62;
 
 /// The first copy of the epoch record.
-pub(super) const EPOCH_A: &str = "epoch.a";
+pub const EPOCH_A: &str = "epoch.a";
 /// The second copy of the epoch record.
-pub(super) const EPOCH_B: &str = "epoch.b";
-pub(super) const MARK: &str = "mark";
+pub const EPOCH_B: &str = "epoch.b";
+/// The high-water mark.
+pub const MARK: &str = "mark";
+pub const SEGMENT_PREFIX: &str = "log.";
+pub const SNAPSHOT_PREFIX: &str = "snap.";
+/// What [`EPOCH_A`] and [`EPOCH_B`] have in common.
+pub const EPOCH_PREFIX: &str = EPOCH_A.split_at(EPOCH_A.len() - 1).0;
+const TEMP_SUFFIX: &str = ".tmp";
 
 /// The kind of a file, according to its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +52,8 @@ pub(super) enum FileKind {
 
 pub(super) fn segment(id: u64) -> String {
     // Written without `format!` because it is needed for every batch.
-    let mut name = String::with_capacity("log.".len() + 16);
-    name.push_str("log.");
+    let mut name = String::with_capacity(SEGMENT_PREFIX.len() + 16);
+    name.push_str(SEGMENT_PREFIX);
     for position in (0..16).rev() {
         let digit = (id >> (4 * position)) as u32 & 0xf;
         name.push(char::from_digit(digit, 16).expect("below sixteen"));
@@ -61,7 +67,7 @@ pub(super) fn segment_temp(id: u64) -> String {
 }
 
 pub(super) fn snapshot(generation: u64, zxid: Zxid) -> String {
-    format!("snap.{generation:016x}.{:016x}", zxid.0)
+    format!("{SNAPSHOT_PREFIX}{generation:016x}.{:016x}", zxid.0)
 }
 
 /// The temporary name of a snapshot.
@@ -70,8 +76,13 @@ pub(super) fn snapshot_temp(generation: u64, zxid: Zxid, serial: u64) -> String 
 }
 
 /// The name under which the file `name` is written before it is renamed.
-pub(super) fn temp(name: &str) -> String {
-    format!("{name}.tmp")
+pub fn temp(name: &str) -> String {
+    format!("{name}{TEMP_SUFFIX}")
+}
+
+/// True for a name that [`temp`] could have returned.
+pub fn is_temp(name: &str) -> bool {
+    name.ends_with(TEMP_SUFFIX)
 }
 
 /// The name under which a repair keeps the file `name`.
@@ -85,27 +96,40 @@ pub(super) fn parse(file: &str) -> FileKind {
     {
         return FileKind::Corrupt;
     }
-    let parts: Vec<&str> = file.split('.').collect();
-    let known = match parts.as_slice() {
-        ["epoch", "a" | "b"] | ["mark"] => Some(FileKind::Small),
-        ["epoch", "a" | "b", "tmp"] | ["mark", "tmp"] => Some(FileKind::SmallTemp),
-        ["log", id] => number(id).map(FileKind::Segment),
-        ["log", id, "tmp"] => number(id).map(FileKind::SegmentTemp),
-        ["snap", generation, zxid] => {
-            number(generation)
-                .zip(hex(zxid))
-                .map(|(generation, zxid)| FileKind::Snapshot {
-                    generation,
-                    zxid: Zxid(zxid),
-                })
-        }
-        ["snap", generation, zxid, serial, "tmp"] => number(generation)
-            .zip(hex(zxid))
-            .zip(number(serial))
-            .map(|((generation, _), serial)| FileKind::SnapshotTemp { generation, serial }),
-        _ => None,
+    let known = match file.strip_suffix(TEMP_SUFFIX) {
+        Some(stem) => parse_temp(stem),
+        None => parse_finished(file),
     };
     known.unwrap_or(FileKind::Unknown)
+}
+
+fn parse_finished(file: &str) -> Option<FileKind> {
+    if [EPOCH_A, EPOCH_B, MARK].contains(&file) {
+        return Some(FileKind::Small);
+    }
+    if let Some(id) = file.strip_prefix(SEGMENT_PREFIX) {
+        return number(id).map(FileKind::Segment);
+    }
+    let (generation, zxid) = file.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?;
+    Some(FileKind::Snapshot {
+        generation: number(generation)?,
+        zxid: Zxid(hex(zxid)?),
+    })
+}
+
+/// Parses a temporary name without its suffix.
+fn parse_temp(stem: &str) -> Option<FileKind> {
+    match parse_finished(stem) {
+        Some(FileKind::Small) => return Some(FileKind::SmallTemp),
+        Some(FileKind::Segment(id)) => return Some(FileKind::SegmentTemp(id)),
+        Some(_) | None => {}
+    }
+    let (snapshot, serial) = stem.rsplit_once('.')?;
+    let FileKind::Snapshot { generation, .. } = parse_finished(snapshot)? else {
+        return None;
+    };
+    let serial = number(serial)?;
+    Some(FileKind::SnapshotTemp { generation, serial })
 }
 
 fn number(text: &str) -> Option<u64> {
@@ -156,6 +180,8 @@ mod tests {
             "log.000000000000000A",
             "snap.0000000000000001",
             "log.ffffffffffffffff",
+            "snap.0000000000000001.0000000000000001.tmp",
+            "log.0000000000000001.0000000000000001.tmp",
             "lost+found",
             "",
             "log.0000000000000001.tmp.tmp",

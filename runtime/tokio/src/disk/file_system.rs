@@ -1,9 +1,9 @@
 //! What a server needs from a file system, and errors that name what is lacking (`docs/operating/disk.md`).
 
 use nix::errno::Errno;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::thread;
@@ -22,7 +22,7 @@ const UNSUPPORTED: [Errno; 8] = [
 
 /// Returns a function that adds the operation, the file system of `dir` and the remedy to an error that
 /// means "unsupported". The result has that kind. Other errors stay unchanged.
-pub(super) fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> io::Error {
+pub fn explain(operation: &str, dir: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {
         let errno = error.raw_os_error().map(Errno::from_raw);
         if !errno.is_some_and(|errno| UNSUPPORTED.contains(&errno)) {
@@ -75,22 +75,81 @@ fn try_file_operations(dir: &Path) -> io::Result<()> {
 }
 
 /// Adds the path to an error, and keeps its kind.
-pub(super) fn at(path: &Path, error: &io::Error) -> io::Error {
+pub fn at(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Makes the names in a directory durable. The error never has the kind of a full disk, because no
 /// caller may retry it (row D5 of the fault model).
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
     let synced = File::open(dir)?.sync_all();
     synced
         .map_err(explain("sync a directory (fsync)", dir))
         .map_err(io::Error::other)
 }
 
+/// Creates a directory and its ancestors if necessary, and syncs the directory and every ancestor
+/// on the same file system. Existing directories are synced too, because the process that created
+/// them may have crashed before it synced them.
+///
+/// # Errors
+/// If a directory cannot be created or synced.
+pub fn create_dir_durably(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    fs::create_dir_all(path).map_err(explain("create a directory", path))?;
+    let device = fs::metadata(path)?.dev();
+    // A relative path cannot be resolved if the user lacks search permission on an ancestor.
+    let path = fs::canonicalize(path).unwrap_or_else(|_| Path::new(".").join(path));
+    let is_on_device = |dir: &&Path| fs::metadata(dir).is_ok_and(|found| found.dev() == device);
+    let ancestors = Vec::from_iter(path.ancestors().take_while(is_on_device));
+    sync_together(&ancestors, |dir| {
+        match File::open(dir).and_then(|dir| dir.sync_all()) {
+            // An ancestor may be unreadable, or on a file system that cannot sync.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
+                ) =>
+            {
+                Ok(())
+            }
+            // As in `sync_dir`, the error must not look like a full disk.
+            synced => synced.map_err(io::Error::other),
+        }
+    })
+}
+
+/// The entries of a directory, without those that begin with a dot. Follows no symbolic link.
+pub fn entries_of(path: &Path) -> io::Result<Vec<(String, Metadata)>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let metadata = match entry.metadata() {
+            Ok(metadata) => metadata,
+            // Another lane has just deleted the file.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => return Err(at(&entry.path(), &error)),
+        };
+        if !name.starts_with('.') {
+            entries.push((name, metadata));
+        }
+    }
+    Ok(entries)
+}
+
+/// The names and lengths of the regular files among [`entries_of`].
+pub(super) fn files_of(path: &Path) -> io::Result<Vec<(String, u64)>> {
+    Ok(entries_of(path)?
+        .into_iter()
+        .filter(|(_, metadata)| metadata.is_file())
+        .map(|(name, metadata)| (name, metadata.len()))
+        .collect())
+}
+
 /// Runs independent syncs concurrently, so that a slow disk delays the caller by about one of them. Waits
 /// for all, and returns the error of the first that has failed.
-pub(super) fn sync_together<T: Sync>(
+pub fn sync_together<T: Sync>(
     items: &[T],
     sync: impl Fn(&T) -> io::Result<()> + Sync,
 ) -> io::Result<()> {

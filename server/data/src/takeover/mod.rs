@@ -24,25 +24,17 @@ use gamekeeper_core::base::Epoch;
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
 use gamekeeper_core::replication::zab::status::Origin;
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably, mirrored};
+use gamekeeper_directory::names::{
+    ACCEPTED_LOSS, EPOCH_A, EPOCH_B, MANUAL_IMPORT, TAKEOVER, is_data,
+};
+use gamekeeper_directory::{self as directory, Host, mirrored};
+use gamekeeper_tokio::disk::{DirectoryLock, create_dir_durably};
 use gamekeeper_tokio::properties::{self, Property};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use tracing::{info, warn};
-
-/// The file in this server's directory that holds the [`apache::fingerprint`] of the files that the
-/// takeover imported.
-const IMPORTED_FILE: &str = "takeover";
-
-/// The file in this server's directory that marks a completed `gamekeeper import`. It holds the
-/// [`apache::fingerprint`] from the start of that import.
-const MANUAL_FILE: &str = "manual-import";
-
-/// A marker file in this server's directory. It exists if the manual import had `--accept-loss` or
-/// `--until`.
-const ACCEPTED_LOSS_FILE: &str = "accepted-loss";
 
 /// The temporary name under which the takeover writes each file before renaming it. (ZooKeeper
 /// would take `log.N.tmp` for a transaction log.)
@@ -116,8 +108,8 @@ pub fn is_due(cfg: &ZooCfg) -> anyhow::Result<bool> {
     let is_unchecked = !(is_due && cfg.has_several_voters() || imported_file(cfg).exists());
     if is_unchecked
         && origin::read(cfg)?.is_some_and(|origin| origin.is_manual)
-        && !TokioDisk::has_incomplete_import(&own)
-        && !own.join(ACCEPTED_LOSS_FILE).exists()
+        && !directory::has_incomplete_import(&own)
+        && !own.join(ACCEPTED_LOSS).exists()
         && origin_if_behind(cfg)?.is_some()
     {
         return Err(at(
@@ -380,11 +372,11 @@ pub async fn import_manually(
         }
     }
     if options.cuts_log() {
-        let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS_FILE);
+        let file = own_dir(&cfg.data_dir).join(ACCEPTED_LOSS);
         write_text(&file, "").map_err(|error| at(&file, error))?;
     }
     let own = own_dir(&cfg.data_dir);
-    mirrored::write(&own, MANUAL_FILE, &[fingerprint + "\n"])?;
+    mirrored::write(&mut Host, &own, MANUAL_IMPORT, &[fingerprint + "\n"])?;
     Ok(report)
 }
 
@@ -392,13 +384,13 @@ pub async fn import_manually(
 /// changed since, because that import may lack acknowledged writes.
 fn manual_import(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
     let own = own_dir(&cfg.data_dir);
-    if !crate::has_data(cfg) || TokioDisk::has_incomplete_import(&own) {
+    if !crate::has_data(cfg) || directory::has_incomplete_import(&own) {
         return Ok(None);
     }
-    if !mirrored::exists(&own, MANUAL_FILE).map_err(|error| at(&own, error))? {
+    if !mirrored::exists(&Host, &own, MANUAL_IMPORT).map_err(|error| at(&own, error))? {
         return Ok(None);
     }
-    let copies = mirrored::read(&own, MANUAL_FILE)?;
+    let copies = mirrored::read(&Host, &own, MANUAL_IMPORT)?;
     let fingerprint = apache::fingerprint(cfg)?;
     if !copies.contains(&vec![format!("{fingerprint}\n")]) {
         return Err(at(
@@ -415,7 +407,7 @@ fn manual_import(cfg: &ZooCfg) -> anyhow::Result<Option<String>> {
 
 /// Fences a server that has no transaction log to import. It must get its data from its peers.
 fn fence_without_import(cfg: &ZooCfg) -> anyhow::Result<()> {
-    let is_incomplete = TokioDisk::has_incomplete_import(&own_dir(&cfg.data_dir));
+    let is_incomplete = directory::has_incomplete_import(&own_dir(&cfg.data_dir));
     if is_incomplete && fence::read(cfg)?.is_some() {
         drop(reset(cfg)?);
     }
@@ -585,7 +577,6 @@ fn reset(cfg: &ZooCfg) -> anyhow::Result<DirectoryLock> {
     }
     fence::write(cfg, Stage::Fenced)?;
     // Delete the data first, because data without epoch files would make `has_joined` true.
-    let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snap.");
     let is_visible = |name: &str| !name.starts_with('.');
     for is_wanted in [is_data, is_visible] {
         for own in roots(cfg).map(own_dir) {
@@ -613,7 +604,7 @@ fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());
     if records.is_empty() {
-        let has_epochs = ["epoch.a", "epoch.b"]
+        let has_epochs = [EPOCH_A, EPOCH_B]
             .iter()
             .any(|name| dir.join(name).exists());
         // An epoch file gets its name only once it is durable, so an interrupted import cannot
@@ -623,7 +614,7 @@ fn has_joined(cfg: &ZooCfg) -> bool {
         }
         // A first start creates an empty log before the epoch files, and may stop in between.
         let is_new = crate::check_files(cfg).is_ok();
-        return crate::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
+        return crate::has_data(cfg) && !directory::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| {
         record.has_lost_data
@@ -633,7 +624,7 @@ fn has_joined(cfg: &ZooCfg) -> bool {
 }
 
 fn imported_file(cfg: &ZooCfg) -> PathBuf {
-    own_dir(&cfg.data_dir).join(IMPORTED_FILE)
+    own_dir(&cfg.data_dir).join(TAKEOVER)
 }
 
 fn describe(path: &Path, what: impl Display) -> String {

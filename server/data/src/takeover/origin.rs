@@ -10,11 +10,11 @@ use crate::at;
 use gamekeeper_config::{ZooCfg, own_dir};
 use gamekeeper_core::base::{Epoch, Zxid};
 use gamekeeper_core::replication::zab::status::{Origin, Position};
-use gamekeeper_tokio::disk::mirrored;
+use gamekeeper_directory::names::ORIGIN;
+use gamekeeper_directory::{Host, mirrored};
 use std::io;
 use std::path::Path;
 
-const ORIGIN_FILE: &str = "origin";
 const MANUAL_SUFFIX: &str = " manual";
 
 /// Stores the origin in this server's directory. Call this before the import is complete.
@@ -25,7 +25,7 @@ pub fn write(dir: &Path, origin: &Origin) -> io::Result<()> {
     for (zxid, checksum) in &origin.checksums {
         text += &format!("{:x} {checksum:x}\n", zxid.0);
     }
-    mirrored::write(dir, ORIGIN_FILE, &[text])
+    mirrored::write(&mut Host, dir, ORIGIN, &[text])
 }
 
 /// The origin that this server reports for the bootstrap.
@@ -50,7 +50,7 @@ pub fn reported(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
 /// The origin of this server's data, if that is an import.
 pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
     let dir = own_dir(&cfg.data_dir);
-    if !mirrored::exists(&dir, ORIGIN_FILE).map_err(|error| at(&dir, error))? {
+    if !mirrored::exists(&Host, &dir, ORIGIN).map_err(|error| at(&dir, error))? {
         return Ok(None);
     }
     let parse_hex = |text: &str| u64::from_str_radix(text, 16).ok();
@@ -73,14 +73,14 @@ pub fn read(cfg: &ZooCfg) -> anyhow::Result<Option<Origin>> {
             checksums: lines.map(parse_checksum).collect::<Option<_>>()?,
         })
     };
-    let copies = mirrored::read(&dir, ORIGIN_FILE);
+    let copies = mirrored::read(&Host, &dir, ORIGIN);
     match copies.map(|copies| copies.iter().find_map(|sections| parse(&sections[0]))) {
         Ok(Some(origin)) => Ok(Some(origin)),
         // Ignore a corrupt or unreadable file, because a server that has joined an epoch no longer
         // needs its origin.
         _ if has_joined(cfg) => Ok(None),
         Ok(None) => Err(at(
-            &dir.join(ORIGIN_FILE),
+            &dir.join(ORIGIN),
             format!(
                 "both copies are corrupt or unreadable. {SAVE_IMPORT}. Move that directory out of dataDir and \
                  dataLogDir, and repeat the import"

@@ -7,7 +7,7 @@ use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::committed_log::Entry;
 use crate::replication::log::names::{self, FileKind};
-use crate::replication::log::tests::disk::{PowerLoss, Prng};
+use crate::replication::log::testing::disk::{PowerLoss, Prng};
 use crate::replication::log::{LogCommand, LogEvent, StoreEvent, StoreOut};
 use bytes::Bytes;
 

@@ -9,7 +9,7 @@ use crate::base::ids::{EnsembleId, Zxid};
 use crate::replication::log::epochs::EpochCopy;
 use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
 use crate::replication::log::segment::HEADER_BYTES;
-use crate::replication::log::tests::disk::{Fault, PowerLoss, Prng};
+use crate::replication::log::testing::disk::{Fault, PowerLoss, Prng};
 use crate::replication::log::{
     EpochRecord, FileContent, LogEvent, MissingFile, Recovered, StoreCommand, StoreEvent, StoreOut,
     check_complete, read_file,

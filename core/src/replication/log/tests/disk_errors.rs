@@ -3,7 +3,7 @@
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};
 use crate::base::event::DiskCondition;
 use crate::replication::log::LogEvent;
-use crate::replication::log::tests::disk::{Fault, PowerLoss};
+use crate::replication::log::testing::disk::{Fault, PowerLoss};
 
 #[test]
 fn retries_on_a_full_disk_never_tear_both_epoch_files() {

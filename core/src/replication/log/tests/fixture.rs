@@ -1,12 +1,12 @@
 //! A store and its disk, for scripted tests. [`Promises`] checks the events.
 
-use super::promises::{LogState, MayLose, Promises};
 use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use crate::base::time::Mono;
 use crate::committed_log::Entry;
-use crate::replication::log::tests::disk::{PowerLoss, Prng, TestDisk};
+use crate::replication::log::testing::disk::{PowerLoss, Prng, TestDisk};
+use crate::replication::log::testing::promises::{LogState, MayLose, Promises};
 use crate::replication::log::{
     EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
     StoreOut,

@@ -4,7 +4,7 @@ use super::fixture::Action::*;
 use super::fixture::{RunEnd, StoreFixture};
 use crate::base::Probe;
 use crate::base::disk::{DiskOp, DiskSpace, SnapshotSize, Volume};
-use crate::replication::log::tests::disk::{Fault, PowerLoss};
+use crate::replication::log::testing::disk::{Fault, PowerLoss};
 use crate::replication::log::{LogEvent, StoreEvent, StoreOut, names, segment};
 use std::ops::Range;
 

@@ -4,8 +4,8 @@
 use super::files::{Kind, has_number};
 use super::machine::Machine;
 use super::recorder::Recorder;
-use crate::replication::log::tests::disk::Prng;
-use crate::replication::log::tests::promises::MayLose;
+use gamekeeper_core::replication::log::testing::disk::Prng;
+use gamekeeper_core::replication::log::testing::promises::MayLose;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Effect {

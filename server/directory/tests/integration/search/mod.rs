@@ -1,4 +1,4 @@
-//! A seeded search of the store alone; `docs/sim/store-search.md` has its commands.
+//! A seeded search of the store, alone and inside a server; `docs/sim/store-search.md` has its commands.
 //!
 //! A *life* is one process, from its start to its crash, with random commands and faults. A *path*
 //! is a sequence of lives on one disk, with one seed for each. The checks use only the store's
@@ -8,9 +8,11 @@
 //! |---|---|
 //! | `recorder` | the trace, and the decisions that shrinking can remove |
 //! | `files` | file names and formats, and the check for leaked files |
+//! | `directories` | the file system of a server's start and stop, and its faults |
 //! | `machine` | what outlives a process: the disk, the settings and the promises |
 //! | `faults` | which disk operations fail |
 //! | `damage` | corruption of durable files |
+//! | `server` | a server's start and stop, and the checks of its decision |
 //! | `process` | a store and its disk operations in flight |
 //! | `workload` | random commands |
 //! | `life` | the schedule of a life, and the checks on copies of its disk |
@@ -19,22 +21,28 @@
 
 mod corpus;
 mod damage;
+mod directories;
 mod faults;
 mod files;
 mod life;
 mod machine;
 mod process;
 mod recorder;
+mod server;
 mod shrink;
 mod workload;
 
 use corpus::Corpus;
 use gamekeeper_testing::size;
+use machine::SERVER_BIT;
 use recorder::Recorder;
 
 const FIRST: &str = "STORE_SEARCH_FIRST";
 const LIVES: &str = "STORE_SEARCH_LIVES";
 const REPLAY: &str = "STORE_SEARCH_REPLAY";
+
+/// One seed in this many also runs a life of a server.
+const SEEDS_PER_SERVER_LIFE: u64 = 4;
 
 fn read_variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
@@ -57,11 +65,29 @@ fn check_path(path: &[u64]) {
     println!("{}", failure.trace.join("\n"));
     let seeds: Vec<String> = path.iter().map(u64::to_string).collect();
     panic!(
-        "broken promise: {}\n{}\nreplay: {REPLAY}={} cargo test -p gamekeeper-core --lib the_store_keeps_its_promises",
+        "broken promise: {}\n{}\nreplay: {REPLAY}={} cargo test -p gamekeeper-directory --test integration the_store_keeps_its_promises",
         failure.violation.promise,
         failure.violation.details,
         seeds.join(","),
     );
+}
+
+/// Runs one life on a machine of the corpus, after `count` earlier seeds. Panics if it fails.
+fn run_life(corpus: &mut Corpus, seed: u64, count: u64) {
+    let mut machine = corpus.choose(seed);
+    if let Err(violation) = life::run(&mut machine, seed, &mut Recorder::default()) {
+        println!(
+            "found after {} lives, at seed {seed}: {}",
+            count + 1,
+            violation.promise
+        );
+        check_path(&machine.path);
+        panic!(
+            "the search is not deterministic: {:?} passes in a replay",
+            machine.path
+        );
+    }
+    corpus.insert(machine);
 }
 
 #[test]
@@ -79,34 +105,26 @@ fn the_store_keeps_its_promises() {
         lives > 0,
         "{LIVES} is 0; use a positive number, or unset it"
     );
-    let mut corpus = Corpus::default();
+    let mut stores = Corpus::default();
+    let mut servers = Corpus::default();
     for count in 0..lives {
         let seed = first.wrapping_add(count);
-        let mut machine = corpus.choose(seed);
-        if let Err(violation) = life::run(&mut machine, seed, &mut Recorder::default()) {
-            println!(
-                "found after {} lives, at seed {seed}: {}",
-                count + 1,
-                violation.promise
-            );
-            check_path(&machine.path);
-            panic!(
-                "the search is not deterministic: {:?} passes in a replay",
-                machine.path
-            );
+        run_life(&mut stores, seed & !SERVER_BIT, count);
+        if seed.is_multiple_of(SEEDS_PER_SERVER_LIFE) {
+            run_life(&mut servers, seed | SERVER_BIT, count);
         }
-        corpus.insert(machine);
     }
     println!(
-        "{lives} lives from seed {first} passed, with {} shapes",
-        corpus.shape_count()
+        "{lives} lives from seed {first} passed, with {} shapes, and those of servers with {}",
+        stores.shape_count(),
+        servers.shape_count()
     );
 }
 
 #[test]
 fn a_replay_reaches_the_same_disk_as_the_search() {
     let mut corpus = Corpus::default();
-    for seed in 0..30 {
+    for seed in (0..30).chain(SERVER_BIT..SERVER_BIT + 10) {
         let mut machine = corpus.choose(seed);
         let verdict = life::run(&mut machine, seed, &mut Recorder::default());
         let replayed = shrink::replay(&machine.path, &mut Recorder::tracing([].into()));

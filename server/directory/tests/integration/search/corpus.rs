@@ -4,8 +4,8 @@
 
 use super::files::Kind;
 use super::machine::Machine;
-use crate::replication::log::tests::disk::Prng;
-use crate::replication::log::tests::promises::MayLose;
+use gamekeeper_core::replication::log::testing::disk::Prng;
+use gamekeeper_core::replication::log::testing::promises::MayLose;
 use gamekeeper_io::simulated::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,8 @@ enum Feature {
     MayLoseData,
     Settled,
     NeedsRemount,
+    SeparateLog,
+    InterruptedRenewal,
     OnlyVisible(Kind),
     OnlyDurable(Kind),
     UnsyncedContent(Kind),
@@ -37,6 +39,19 @@ fn shape_of(machine: &Machine) -> Shape {
     let mut shape = Shape::new();
     if machine.promises.may_lose > MayLose::Nothing {
         shape.insert(Feature::MayLoseData);
+    }
+    if let Some(directories) = &machine.directories {
+        shape.extend(
+            directories
+                .dirs
+                .are_separate()
+                .then_some(Feature::SeparateLog),
+        );
+        shape.extend(
+            directories
+                .was_interrupted
+                .then_some(Feature::InterruptedRenewal),
+        );
     }
     if machine.is_settled {
         shape.insert(Feature::Settled);

@@ -1,13 +1,13 @@
 //! Random commands that respect the preconditions of the store.
 
 use super::process::{Phase, Process};
-use crate::base::ids::{EnsembleId, Epoch, ProcessId, ServerId, Zxid};
-use crate::committed_log::Entry;
-use crate::members::{Fingerprint, KnownFiles};
-use crate::replication::log::tests::disk::Prng;
-use crate::replication::log::tests::promises::{LogState, Verdict, require};
-use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
 use bytes::Bytes;
+use gamekeeper_core::base::ids::{EnsembleId, Epoch, ProcessId, ServerId, Zxid};
+use gamekeeper_core::committed_log::Entry;
+use gamekeeper_core::members::{Fingerprint, KnownFiles};
+use gamekeeper_core::replication::log::testing::disk::Prng;
+use gamekeeper_core::replication::log::testing::promises::{LogState, Verdict, require};
+use gamekeeper_core::replication::log::{EpochRecord, LogCommand, StoreCommand};
 
 /// The probability that a snapshot is submitted without other commands between its chunks.
 const WHOLE_SNAPSHOT_PERCENT: u64 = 70;

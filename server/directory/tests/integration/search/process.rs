@@ -1,16 +1,20 @@
 //! A store and its disk operations in flight. Checks the promises that concern one process.
 
+use super::directories::Faults;
 use super::files::{self, Kind};
 use super::machine::Machine;
 use super::recorder::Recorder;
-use crate::base::disk::{DiskDone, DiskError, DiskOp, DiskRequest, SnapshotSize};
-use crate::base::event::DiskCondition;
-use crate::base::ids::{Incarnation, Zxid};
-use crate::base::time::Mono;
-use crate::replication::log::tests::disk::{Fault, is_write};
-use crate::replication::log::tests::promises::{MayLose, Verdict, require};
-use crate::replication::log::{
-    LogEvent, Recovered, Store, StoreCommand, StoreEvent, StoreOut, check_complete,
+use super::server::Server;
+use gamekeeper_core::base::disk::{
+    DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, SnapshotSize,
+};
+use gamekeeper_core::base::event::DiskCondition;
+use gamekeeper_core::base::ids::{Incarnation, Zxid};
+use gamekeeper_core::base::time::Mono;
+use gamekeeper_core::replication::log::testing::disk::{Fault, is_write};
+use gamekeeper_core::replication::log::testing::promises::{MayLose, Verdict, require};
+use gamekeeper_core::replication::log::{
+    LogEvent, Recovered, Store, StoreCommand, StoreEvent, StoreOut,
 };
 use std::collections::{BTreeSet, VecDeque};
 
@@ -47,6 +51,7 @@ pub struct Process<'a> {
     pub machine: &'a mut Machine,
     pub recorder: &'a mut Recorder,
     pub store: Store,
+    pub server: Option<Server>,
     pub phase: Phase,
     pub now: Mono,
 
@@ -72,7 +77,18 @@ pub struct Process<'a> {
 }
 
 impl<'a> Process<'a> {
-    pub fn start(machine: &'a mut Machine, recorder: &'a mut Recorder) -> Verdict<Process<'a>> {
+    /// Returns `None` if the machine runs a server, and that cannot start.
+    pub fn start(
+        machine: &'a mut Machine,
+        recorder: &'a mut Recorder,
+    ) -> Verdict<Option<Process<'a>>> {
+        let mut server = None;
+        if machine.directories.is_some() {
+            server = Server::start(machine, Faults::default(), recorder)?;
+            if server.is_none() {
+                return Ok(None);
+            }
+        }
         recorder.note(|| format!("start with {:?}", machine.disk.listing()));
         machine.starts += 1;
         machine.config.new_incarnation = Incarnation::new(machine.starts);
@@ -80,6 +96,7 @@ impl<'a> Process<'a> {
         let mut out = StoreOut::default();
         let mut process = Process {
             store: Store::open(machine.config, &mut out),
+            server,
             machine,
             recorder,
             phase: Phase::Recovering,
@@ -102,16 +119,12 @@ impl<'a> Process<'a> {
             generation_max: 0,
         };
         process.handle(out)?;
-        Ok(process)
+        Ok(Some(process))
     }
 
-    /// Runs the check with which a server refuses an incomplete directory.
     pub fn check_no_file_is_missing(&self) -> Verdict {
         if !self.machine.promises.has_lost_file {
-            let files = &self.machine.disk.files;
-            let names: Vec<String> = files.list().into_iter().map(|(name, _)| name).collect();
-            let read = |name: &str, len| files.read(name, 0, len as u64).unwrap_or_default().into();
-            let result = check_complete(&names, read);
+            let result = self.machine.check_complete();
             require!(result.is_ok(), "no crash removes a needed file", result);
         }
         Ok(())
@@ -217,7 +230,7 @@ impl<'a> Process<'a> {
             self.read_errors += u32::from(matches!(op, DiskOp::Read { .. }));
             self.has_failed_read |= self.read_errors > 0;
         }
-        let result = disk.execute(&op);
+        let result = self.execute_on_disk(&op);
         if is_write(&op) && !self.has_written {
             self.has_written = true;
             if self.read_errors > HARMLESS_READ_ERRORS {
@@ -236,6 +249,20 @@ impl<'a> Process<'a> {
         self.lanes[lane]
             .completions
             .push_back(Completion { done, must_stop });
+    }
+
+    fn execute_on_disk(&mut self, op: &DiskOp) -> Result<DiskValue, DiskError> {
+        let Some(server) = &mut self.server else {
+            return self.machine.disk.execute(op);
+        };
+        server
+            .prepare(self.machine, op, self.recorder)
+            .map_err(|_| DiskError::Io)?;
+        let result = self.machine.disk.execute(op);
+        server
+            .observe(self.machine, op, result.is_ok(), self.recorder)
+            .map_err(|_| DiskError::Io)?;
+        result
     }
 
     fn record_success(&mut self, op: &DiskOp) {

@@ -1,10 +1,10 @@
 //! File names and formats as `docs/internals/formats.md` describes them, and the check for leaked
 //! files.
 
-use crate::base::disk::DiskOp;
-use crate::base::ids::Zxid;
-use crate::replication::log::tests::disk::TestDisk;
-use crate::replication::log::tests::promises::{Verdict, require};
+use gamekeeper_core::base::disk::DiskOp;
+use gamekeeper_core::base::ids::Zxid;
+use gamekeeper_core::replication::log::testing::disk::TestDisk;
+use gamekeeper_core::replication::log::testing::promises::{Verdict, require};
 use std::collections::BTreeSet;
 
 pub const RECORD_MAGIC: &[u8] = b"1RKG";

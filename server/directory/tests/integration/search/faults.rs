@@ -1,8 +1,8 @@
 //! Decides which disk operations fail (rows D5 to D7 of the fault model).
 
 use super::files::{Kind, written_file};
-use crate::base::disk::DiskOp;
-use crate::replication::log::tests::disk::{Fault, Prng, is_write};
+use gamekeeper_core::base::disk::DiskOp;
+use gamekeeper_core::replication::log::testing::disk::{Fault, Prng, is_write};
 
 const TARGET_PERCENT: u64 = 50;
 

@@ -3,7 +3,7 @@
 use super::life;
 use super::machine::Machine;
 use super::recorder::{Decision, Recorder};
-use crate::replication::log::tests::promises::{Verdict, Violation};
+use gamekeeper_core::replication::log::testing::promises::{Verdict, Violation};
 use std::collections::BTreeSet;
 
 pub struct Failure {

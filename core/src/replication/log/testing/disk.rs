@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 pub struct Prng(pub u64);
 
 impl Prng {
+    #[expect(clippy::should_implement_trait, reason = "the sequence never ends")]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)

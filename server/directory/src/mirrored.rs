@@ -5,10 +5,10 @@
 //! section is valid. An in-place write therefore need not truncate the file, and a long second
 //! section cannot damage a first one that fits into a sector.
 
-use super::file_system::{at, explain, sync_dir};
-use std::fs::{self, File, OpenOptions};
+use crate::file_system::FileSystem;
+use crate::names::{COPY_SUFFIX, temp};
+use gamekeeper_tokio::disk::file_system::at;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 /// Number of failed reads after which a copy counts as unreadable.
@@ -17,28 +17,28 @@ const READS_MAX: usize = 3;
 /// The valid sections of an intact copy. There is at least one, and each ends with a newline.
 pub type Sections = Vec<String>;
 
-pub(super) fn copy_names(name: &str) -> [String; 2] {
-    [name.into(), format!("{name}.copy")]
+pub(crate) fn copy_names(name: &str) -> [String; 2] {
+    [name.into(), format!("{name}{COPY_SUFFIX}")]
 }
 
 /// True if either copy exists, even if it is damaged.
 ///
 /// # Errors
 /// If the directory cannot be searched.
-pub fn exists(dir: &Path, name: &str) -> io::Result<bool> {
+pub fn exists(fs: &impl FileSystem, dir: &Path, name: &str) -> io::Result<bool> {
     let [first, second] = copy_names(name).map(|copy| dir.join(copy));
-    Ok(first.try_exists()? || second.try_exists()?)
+    Ok(fs.exists(&first)? || fs.exists(&second)?)
 }
 
 /// Returns the intact copies. They differ if a write was interrupted.
 ///
 /// # Errors
 /// If no copy is intact and one is unreadable, because that error may be transient.
-pub fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
+pub fn read(fs: &impl FileSystem, dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
     let mut intact = Vec::new();
     let mut failure = None;
     for copy in copy_names(name) {
-        match read_copy(&dir.join(copy)) {
+        match read_copy(fs, &dir.join(copy)) {
             Ok(sections) => intact.extend(sections),
             Err(error) => failure = Some(error),
         }
@@ -53,20 +53,25 @@ pub fn read(dir: &Path, name: &str) -> io::Result<Vec<Sections>> {
 ///
 /// # Errors
 /// If a copy cannot be written. One that was intact remains, with the old or the new content.
-pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
+pub fn write(
+    fs: &mut impl FileSystem,
+    dir: &Path,
+    name: &str,
+    sections: &[String],
+) -> io::Result<()> {
     let content = encode(sections);
-    let [first, second] = write_order(dir, name);
+    let [first, second] = write_order(fs, dir, name);
     for (copy, other) in [(&first, &second), (&second, &first)] {
-        match replace(dir, copy, &content) {
-            Ok(()) => sync_dir(dir)?,
+        match replace(fs, dir, copy, &content) {
+            Ok(()) => fs.sync_dirs(&[dir])?,
             // A server must be able to start and stop even when the disk is full.
-            Err(error) if is_full(&error) && dir.join(copy).exists() => {
+            Err(error) if is_full(&error) && fs.exists(&dir.join(copy)).unwrap_or(false) => {
                 // The other copy may be intact only in the page cache. Writing the same bytes again
                 // cannot tear it.
-                if let Ok(Some(sections)) = read_copy(&dir.join(other)) {
-                    overwrite(&dir.join(other), &encode(&sections))?;
+                if let Ok(Some(sections)) = read_copy(fs, &dir.join(other)) {
+                    overwrite(fs, &dir.join(other), &encode(&sections))?;
                 }
-                overwrite(&dir.join(copy), &content)?;
+                overwrite(fs, &dir.join(copy), &content)?;
             }
             Err(error) => return Err(at(&dir.join(copy), &error)),
         }
@@ -75,15 +80,15 @@ pub fn write(dir: &Path, name: &str, sections: &[String]) -> io::Result<()> {
 }
 
 /// Puts a damaged copy first, so that a torn write never hits the only intact one.
-pub(super) fn write_order(dir: &Path, name: &str) -> [String; 2] {
+pub(crate) fn write_order(fs: &impl FileSystem, dir: &Path, name: &str) -> [String; 2] {
     let mut names = copy_names(name);
-    if !matches!(read_copy(&dir.join(&names[1])), Ok(Some(_))) {
+    if !matches!(read_copy(fs, &dir.join(&names[1])), Ok(Some(_))) {
         names.reverse();
     }
     names
 }
 
-pub(super) fn encode(sections: &[String]) -> Vec<u8> {
+pub(crate) fn encode(sections: &[String]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for section in sections {
         bytes.extend(section.bytes());
@@ -111,35 +116,35 @@ fn checksum_line(bytes: &[u8]) -> String {
 }
 
 /// Returns `None` if the copy is missing or corrupt.
-fn read_copy(path: &Path) -> io::Result<Option<Sections>> {
-    match (1..READS_MAX).fold(fs::read(path), |read, _| read.or_else(|_| fs::read(path))) {
+fn read_copy(fs: &impl FileSystem, path: &Path) -> io::Result<Option<Sections>> {
+    match (1..READS_MAX).fold(fs.read(path), |read, _| read.or_else(|_| fs.read(path))) {
         Ok(bytes) => Ok(decode(&bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(at(path, &error)),
     }
 }
 
-fn replace(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let temp = dir.join(format!("{name}.tmp"));
-    let file = File::create(&temp)?;
-    file.write_all_at(content, 0)?;
-    file.sync_data()?;
-    fs::rename(&temp, dir.join(name)).map_err(explain("replace a file (rename)", dir))
+fn replace(fs: &mut impl FileSystem, dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let temp = temp(name);
+    let file = fs.create(&dir.join(&temp))?;
+    fs.write(&file, content)?;
+    fs.sync(&file)?;
+    fs.rename(dir, &temp, name)
 }
 
-fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
-    if file.metadata()?.nlink() > 1 {
+fn overwrite(fs: &mut impl FileSystem, path: &Path, content: &[u8]) -> io::Result<()> {
+    let file = fs.open(path)?;
+    if fs.count_links(&file)? > 1 {
         return Err(io::Error::other(format!(
             "the disk is full, and overwriting {} would also change its other hard links: free some space",
             path.display()
         )));
     }
-    file.write_all_at(content, 0)?;
-    file.sync_data()
+    fs.write(&file, content)?;
+    fs.sync(&file)
 }
 
-pub(super) fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -149,6 +154,7 @@ pub(super) fn is_full(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::Host;
 
     #[test]
     fn damage_invalidates_its_section_and_the_later_ones() {
@@ -169,11 +175,17 @@ mod tests {
     fn overwriting_leaves_no_old_section_and_spares_a_hard_link() {
         let dir = tempfile::tempdir().expect("makes a directory");
         let path = dir.path().join("file");
-        write(dir.path(), "file", &["old\n".into(), "rest\n".into()]).expect("writes");
+        write(
+            &mut Host,
+            dir.path(),
+            "file",
+            &["old\n".into(), "rest\n".into()],
+        )
+        .expect("writes");
         let new = vec!["new\n".to_owned()];
-        overwrite(&path, &encode(&new)).expect("writes");
-        assert_eq!(read_copy(&path).expect("reads"), Some(new));
-        fs::hard_link(&path, dir.path().join("backup")).expect("links");
-        overwrite(&path, b"").expect_err("would change the backup");
+        overwrite(&mut Host, &path, &encode(&new)).expect("writes");
+        assert_eq!(read_copy(&Host, &path).expect("reads"), Some(new));
+        std::fs::hard_link(&path, dir.path().join("backup")).expect("links");
+        overwrite(&mut Host, &path, b"").expect_err("would change the backup");
     }
 }

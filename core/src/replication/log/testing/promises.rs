@@ -7,7 +7,7 @@
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use crate::committed_log::Entry;
-use crate::replication::log::{EpochRecord, LogEvent, Recovered, StoreEvent};
+use crate::replication::log::interface::{EpochRecord, LogEvent, Recovered, StoreEvent};
 use bytes::Bytes;
 use gamekeeper_io::simulated::mix;
 use std::collections::VecDeque;
@@ -22,19 +22,20 @@ pub struct Violation {
 pub type Verdict<T = ()> = Result<T, Violation>;
 
 /// Returns a [`Violation`] of the promise, with the values that follow it, unless the condition holds.
+#[macro_export]
 macro_rules! require {
     ($condition:expr, $promise:literal $(, $value:expr)* $(,)?) => {
         let holds: bool = $condition;
         if !holds {
             let values: &[String] = &[$(format!("{} = {:?}", stringify!($value), $value)),*];
-            return Err($crate::replication::log::tests::promises::Violation {
+            return Err($crate::replication::log::testing::promises::Violation {
                 promise: $promise,
                 details: values.join("\n"),
             });
         }
     };
 }
-pub(super) use require;
+pub use require;
 
 /// A state of the log: its last zxid, and a hash of its whole history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -7,11 +7,12 @@ use super::files::{self, Kind};
 use super::machine::{Machine, sample_config};
 use super::process::{LANES, Phase, Process};
 use super::recorder::{Decision, Recorder};
+use super::server;
 use super::workload::Workload;
-use crate::base::disk::{DiskOp, DiskSpace, Volume};
-use crate::replication::log::StoreCommand;
-use crate::replication::log::tests::disk::{PowerLoss, Prng};
-use crate::replication::log::tests::promises::{Verdict, Violation, require};
+use gamekeeper_core::base::disk::{DiskOp, DiskSpace, Volume};
+use gamekeeper_core::replication::log::StoreCommand;
+use gamekeeper_core::replication::log::testing::disk::{PowerLoss, Prng};
+use gamekeeper_core::replication::log::testing::promises::{Verdict, Violation, require};
 use gamekeeper_io::simulated::Key;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -40,6 +41,8 @@ const RUNNING_FAULTS_PERCENT: u64 = 60;
 const AIMED_FAULTS_PERCENT: u64 = 30;
 const FRAGILE_COPY_PERCENT: u64 = 30;
 const SLOW_LANE_CHANGE_PERCENT: u64 = 3;
+const SERVER_FAULTS_PERCENT: u64 = 30;
+const CLEAN_STOP_PERCENT: u64 = 60;
 const POWER_LOSS_PERCENT: u64 = 25;
 const REMOUNT_PERCENT: u64 = 85;
 const DAMAGE_PERCENT: u64 = 25;
@@ -86,8 +89,16 @@ fn run_stages(machine: &mut Machine, mut rng: Prng, recorder: &mut Recorder) -> 
     let is_tight = rng.percent(TIGHT_DISK_PERCENT);
     machine.disk.space = is_tight.then_some(TIGHT_SPACE);
 
-    let mut life = Life::new(Process::start(machine, recorder)?, &mut rng);
-    life.run_until_crash(&mut rng.fork())?;
+    if machine.directories.is_some() {
+        server::interrupt_starts(machine, &mut rng.fork(), recorder)?;
+    }
+    let Some(process) = Process::start(machine, recorder)? else {
+        // A disk that needs a remount gets one, so that the next life can start.
+        machine.lose_power(PowerLoss::Drop, recorder);
+        return Ok(());
+    };
+    let mut life = Life::new(process, &mut rng);
+    life.run(&mut rng.fork())?;
     // A tight disk retains only one snapshot, and so does an installation.
     if life.process.has_failed_removal && machine.was_ever_damaged
         || is_small
@@ -145,7 +156,10 @@ fn check_copy(
         damage.apply(&mut copy, recorder);
     }
     copy.limit_space(RECOVERY_BYTES + files::log_bytes(&copy.disk));
-    let mut process = Process::start(&mut copy, recorder)?;
+    let Some(mut process) = Process::start(&mut copy, recorder)? else {
+        recorder.trace.truncate(trace_len);
+        return Ok(());
+    };
     process.check_no_file_is_missing()?;
     process.run_until(|process| process.phase != Phase::Recovering)?;
     // No later life sees the damage to a settled store, so check here that its repair lasts.
@@ -187,6 +201,27 @@ impl<'a> Life<'a> {
             slow_lane: rng.percent(50).then_some(rng.below(LANES as u64) as usize),
             overlap_percent: rng.pick(&[3, 15, 40]),
         }
+    }
+
+    /// Runs the process to its end. A server may then stop cleanly, with the store in any state.
+    fn run(&mut self, rng: &mut Prng) -> Verdict {
+        if let Some(server) = &mut self.process.server
+            && rng.percent(SERVER_FAULTS_PERCENT)
+        {
+            server.sample_faults(rng, self.process.recorder);
+        }
+        self.run_until_crash(rng)?;
+        let process = &mut self.process;
+        let Some(server) = process.server.take() else {
+            return Ok(());
+        };
+        let mut stop = rng.fork();
+        if rng.percent(CLEAN_STOP_PERCENT) && process.recorder.take(Decision::Command(stop.0)) {
+            let is_healthy =
+                process.phase == Phase::Running && process.machine.disk.failed.is_empty();
+            server.stop(process.machine, is_healthy, &mut stop, process.recorder)?;
+        }
+        server::check_losses(process.machine, rng)
     }
 
     fn run_until_crash(&mut self, rng: &mut Prng) -> Verdict {

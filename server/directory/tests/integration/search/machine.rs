@@ -1,19 +1,26 @@
 //! What outlives a process: the disk, the settings and the promises.
 
+use super::directories::Directories;
 use super::recorder::Recorder;
-use crate::base::FeatureLevel;
-use crate::base::ids::{Incarnation, Zxid};
-use crate::replication::log::StoreConfig;
-use crate::replication::log::tests::disk::{PowerLoss, Prng, TestDisk};
-use crate::replication::log::tests::promises::{MayLose, Promises};
+use gamekeeper_core::base::FeatureLevel;
+use gamekeeper_core::base::ids::{Incarnation, Zxid};
+use gamekeeper_core::replication::log::testing::disk::{PowerLoss, Prng, TestDisk};
+use gamekeeper_core::replication::log::testing::promises::{MayLose, Promises};
+use gamekeeper_core::replication::log::{MissingFile, StoreConfig, check_complete};
 use gamekeeper_io::simulated::Key;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The bit that is set in the seeds of a machine that runs a server.
+pub const SERVER_BIT: u64 = 1 << 63;
 
 #[derive(Clone)]
 pub struct Machine {
     /// The seeds of the lives so far.
     pub path: Vec<u64>,
     pub disk: TestDisk,
+    /// `None` if the machine runs the store alone. A server's start syncs the directories, which would
+    /// hide the states that the store must handle in the simulator.
+    pub directories: Option<Directories>,
     pub promises: Promises,
     pub config: StoreConfig,
     pub snapshot_bytes: usize,
@@ -41,6 +48,8 @@ impl Machine {
         Machine {
             path: Vec::new(),
             disk: TestDisk::new(seed),
+            directories: (seed & SERVER_BIT != 0)
+                .then(|| Directories::new(Prng(Key::new(seed, "directories").word()))),
             promises: Promises::default(),
             config: sample_config(&mut rng),
             snapshot_bytes: rng.pick(&[0, 0, 0, 600, 600, 600, 600, 16_000]),
@@ -62,12 +71,23 @@ impl Machine {
         self.redundant_after = None;
     }
 
+    /// Runs the check with which a server refuses an incomplete directory.
+    pub fn check_complete(&self) -> Result<(), MissingFile> {
+        let files = &self.disk.files;
+        let names: Vec<String> = files.list().into_iter().map(|(name, _)| name).collect();
+        let read = |name: &str, len| files.read(name, 0, len as u64).unwrap_or_default().into();
+        check_complete(&names, read)
+    }
+
     pub fn limit_space(&mut self, free_bytes: u64) {
         self.disk.bytes_max = self.disk.files.used().saturating_add(free_bytes);
     }
 
     pub fn lose_power(&mut self, loss: PowerLoss, recorder: &mut Recorder) {
-        let lost = self.disk.lose_power(loss.clone());
+        let mut lost = self.disk.lose_power(loss.clone());
+        if let Some(directories) = &mut self.directories {
+            lost.extend(directories.lose_power(loss.clone()));
+        }
         recorder.note(|| match loss {
             PowerLoss::Drop => "power loss, which undoes all unsynced changes".into(),
             PowerLoss::Keep | PowerLoss::Mix(_) => format!("power loss, which undoes {lost:?}"),
