@@ -59,6 +59,8 @@ pub trait FileSystem {
     /// Writes at the start of a file.
     fn write(&mut self, file: &Self::File, content: &[u8]) -> io::Result<()>;
 
+    fn set_len(&mut self, file: &Self::File, len: u64) -> io::Result<()>;
+
     /// Makes a file's content durable.
     fn sync(&mut self, file: &Self::File) -> io::Result<()>;
 

@@ -55,6 +55,10 @@ impl FileSystem for Host {
         file.write_all_at(content, 0)
     }
 
+    fn set_len(&mut self, file: &File, len: u64) -> io::Result<()> {
+        file.set_len(len)
+    }
+
     fn sync(&mut self, file: &File) -> io::Result<()> {
         file.sync_data()
     }

@@ -84,6 +84,19 @@ impl Manifest {
     }
 }
 
+/// Sets each segment to the length that it has. If a sync failed in an earlier process, another sync
+/// would not make that length durable, and a power loss would make the server refuse its own files.
+pub(crate) fn rewrite_lengths(fs: &mut impl FileSystem, log: &Path) -> io::Result<()> {
+    for segment in Listing::read(fs, log)?.files() {
+        if is_segment(&segment.name) && is_finished_store_file(&segment.name) {
+            let file = fs.open(&log.join(&segment.name))?;
+            fs.set_len(&file, segment.len)?;
+            fs.sync(&file)?;
+        }
+    }
+    Ok(())
+}
+
 /// Lists the files after making them durable, so that the list is still true after a power loss.
 pub(crate) fn create(fs: &mut impl FileSystem, dirs: &Dirs) -> io::Result<String> {
     let data = Listing::read(fs, &dirs.data)?;

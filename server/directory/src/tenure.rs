@@ -17,8 +17,9 @@ pub struct Tenure {
     /// The id that this process has given the log. `None` while it waits without a log.
     id: Option<String>,
     stage: Stage,
-    /// True from a crash until this process has synced a file.
+    /// True if the previous process has left no manifest, so that one of its syncs may have failed.
     needs_recovery: bool,
+    has_synced: bool,
     has_failed_sync: bool,
 }
 
@@ -59,6 +60,7 @@ impl Tenure {
             id: None,
             stage: Stage::Used,
             needs_recovery: true,
+            has_synced: false,
             has_failed_sync: false,
         }
     }
@@ -131,7 +133,7 @@ impl Tenure {
     ) -> io::Result<()> {
         let result = match op {
             DiskOp::Sync { .. } => {
-                self.needs_recovery = false;
+                self.has_synced = true;
                 Ok(())
             }
             DiskOp::SyncDir if is_ok => self.update_stage(fs),
@@ -195,11 +197,13 @@ impl Tenure {
         if self.has_failed_sync {
             return Err(io::Error::other("a sync has failed since the start"));
         }
-        // A sync may have failed in the previous process.
         if self.needs_recovery {
-            return Err(io::Error::other(
-                "the log has not been recovered since a crash",
-            ));
+            if !self.has_synced {
+                return Err(io::Error::other(
+                    "the log has not been recovered since a crash",
+                ));
+            }
+            manifest::rewrite_lengths(fs, &self.dirs.log)?;
         }
         manifest::create(fs, &self.dirs)
     }

@@ -212,6 +212,12 @@ impl FileSystem for Mounted<'_> {
             .map_err(convert)
     }
 
+    fn set_len(&mut self, path: &PathBuf, len: u64) -> io::Result<()> {
+        self.step("set the length of", path)?;
+        let files = self.files_mut(path);
+        files.truncate(name_of(path), len).map_err(convert)
+    }
+
     fn sync(&mut self, path: &PathBuf) -> io::Result<()> {
         if self.faults.error_at == Some(self.faults.steps) {
             let key = Key::new(self.directories.rng.next(), "sync");

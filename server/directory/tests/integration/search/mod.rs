@@ -121,6 +121,13 @@ fn the_store_keeps_its_promises() {
     );
 }
 
+/// The sync of an append or of a truncation fails, the next process stops cleanly, and the power fails.
+#[test]
+fn a_manifest_outlasts_a_failed_sync_of_the_previous_process() {
+    check_path(&[100000, 100012, 100052, 100148, 100940, 101580].map(|seed| seed | SERVER_BIT));
+    check_path(&[200000, 200004, 200008, 200048, 200052].map(|seed| seed | SERVER_BIT));
+}
+
 #[test]
 fn a_replay_reaches_the_same_disk_as_the_search() {
     let mut corpus = Corpus::default();
