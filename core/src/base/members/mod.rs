@@ -42,7 +42,7 @@ impl Member {
     /// Parses the value of a server line. If it has several addresses, the first is used. Returns
     /// `None` if the text is malformed. Every result round-trips through `Display`.
     pub fn parse(text: &str) -> Option<Member> {
-        let mut parts = text.split(';').map(str::trim);
+        let mut parts = text.split(';').map(str::trim_ascii);
         let (host, rest) = split_host(parts.next()?.split('|').next()?)?;
         let mut rest = rest.split(':');
         let port = rest.next()?.parse().ok()?;
@@ -69,6 +69,9 @@ impl Member {
         };
         let client = address()?;
         let secure_client = address()?;
+        if parts.any(|part| !part.is_empty()) {
+            return None;
+        }
         Some(Member {
             host,
             port,
@@ -267,7 +270,7 @@ impl Members {
     pub fn parse<'t>(parts: impl IntoIterator<Item = &'t str>) -> Option<Members> {
         let parts = parts
             .into_iter()
-            .map(str::trim)
+            .map(str::trim_ascii)
             .filter(|part| !part.is_empty() && !part.starts_with("version="));
         let member = |part: &str| {
             let (id, member) = part.split_once('=')?;

@@ -107,13 +107,13 @@ fn fields(text: &str) -> BTreeMap<String, String> {
                     break;
                 }
                 ',' if !quoted => {
-                    rest = value[at + 1..].trim_start();
+                    rest = value[at + 1..].trim_ascii_start();
                     break;
                 }
                 _ => taken.push(next),
             }
         }
-        fields.insert(name.trim().to_string(), taken);
+        fields.insert(name.trim_ascii().to_string(), taken);
     }
     fields
 }

@@ -246,7 +246,7 @@ fn parse(current: &Configuration, request: &ReconfigRequest) -> Option<(Roles, M
         .map(|(id, member)| (*id, member.observes))
         .collect();
     for leaving in parts(&request.leaving)
-        .map(str::trim)
+        .map(str::trim_ascii)
         .filter(|id| !id.is_empty())
     {
         observes.remove(&ServerId(leaving.parse().ok()?));
