@@ -10,8 +10,51 @@ has_data() { has_own_data "$1" || [ -e "$1/version-2" ]; }
 has_settings() { [ -e "$1/zoo.cfg" ] || [ -e "$1/java.env" ] || [ -e "$1/zookeeper-env.sh" ]; }
 # KEY: prints the path in the configuration file, which need not be written yet. The server's user may have written
 # the path, so a command of root must not take it for an option.
-configured() { configuration | sed -nE "s/^\s*$1[=:[:space:]]+(.*\S).*/\1/p" | sed -n 's,^[-(!],./&,; $p'; }
-configuration() { if is_generated; then each_setting setting; else cat "$cfg" 2> /dev/null || :; fi; }
+configured() { read_settings && find_path "$1"; }
+find_path() {
+  local line path
+  for line in "${settings[@]}"; do
+    [[ $line == "$1="* ]] || continue
+    path=${line#*=}
+    [[ $path != [-\(!]* ]] || path=./$path
+    printf '%s\n' "$path"
+    return
+  done
+}
+
+# Sets the array `settings` to each KEY=VALUE that the server would find in its files and flags, unless it is current.
+read_settings() {
+  local source=$cfg:$ZOOCFGDIR:$generated_log dynamic
+  [ "$source" != "${settings_source:-}" ] || return 0
+  settings_source=$source settings=() syntax_error=
+  parse "$cfg" --flags-of="$cfg" < <(configuration)
+  dynamic=$(find_path dynamicConfigFile)
+  # shellcheck disable=SC2094 # The argument only names the file in an error.
+  [[ ! -f $dynamic || ! -r $dynamic ]] || parse "$dynamic" < "$dynamic"
+}
+
+# NAME OPTION…: appends the properties on standard input to `settings`, or sets `syntax_error`.
+parse() {
+  local lines input
+  exec {input}<&0
+  mapfile -td '' lines < <(gamekeeper settings "${@:2}" <&"$input" 2>&1 && printf parsed)
+  exec {input}<&-
+  if [ "${lines[*]: -1}" = parsed ]; then
+    settings+=("${lines[@]:0:${#lines[@]}-1}")
+  else
+    syntax_error="$1: ${lines[*]#gamekeeper: }"
+  fi
+}
+
+# Fails if the server could not parse its files, because the values in them are then unknown.
+check_syntax() {
+  read_settings
+  [ -z "$syntax_error" ] || fail "${syntax_error%$'\n'}"
+}
+
+list_settings() { read_settings && printf '%s\n' "${settings[@]}"; }
+configuration() { if is_generated; then generate; else cat "$cfg" 2> /dev/null || :; fi; }
+generate() { escape "$(each_setting setting)"; }
 is_generated() { [ "$cfg" = "$data/generated/zoo.cfg" ] || ! [[ -e $cfg || -L $cfg ]]; }
 
 # Chooses the directories. Those of a host installation are used if they are mounted.
@@ -97,6 +140,40 @@ each_setting() {
 }
 unless_default() { [ "$2" = "$3" ] || setting "$1" "$2"; }
 
+# TEXT: prints it with \u escapes for the characters outside ASCII, because a properties file is in ISO 8859-1.
+escape() {
+  local LC_ALL=C.UTF-8 text=$1 plain code
+  while [[ $text == *[![:ascii:]]* ]]; do
+    plain=${text%%[![:ascii:]]*}
+    printf -v code %d "'${text:${#plain}:1}"
+    text=${text:${#plain}+1}
+    if [ "$code" -lt 65536 ]; then
+      printf '%s\\u%04x' "$plain" "$code"
+    else
+      printf '%s\\u%04x\\u%04x' "$plain" $((0xd7c0 + code / 1024)) $((0xdc00 + code % 1024))
+    fi
+  done
+  printf '%s\n' "$text"
+}
+
+# Fails if data lies where the variables lead without escapes, because the server would start empty beside it.
+check_escapes() {
+  local lines key unescaped
+  lines=$(each_setting setting)
+  is_generated && [[ $lines == *[![:ascii:]]* ]] || return 0
+  for key in dataDir dataLogDir; do
+    # The slash keeps a last character that looks like a space in ISO 8859-1. The data may also lie
+    # under the name without that character.
+    # shellcheck disable=SC2030 # The subshell keeps these settings from the caller.
+    unescaped=$(settings=() && parse '' <<< "${lines//$'\n'//$'\n'}/" && find_path $key)
+    unescaped=${unescaped%/}
+    for unescaped in "$unescaped" "${unescaped%$'\xc2\xa0'}" "${unescaped%$'\xc2\x85'}"; do
+      [ -z "$unescaped" ] || ! has_data "$unescaped" || [ "$unescaped" -ef "$(configured $key)" ] ||
+        fail "$unescaped contains data, but $key is $(configured $key): move the data there"
+    done
+  done
+}
+
 # DIRECTORY: makes it the working directory, which no later change of its path affects. Fails if a link has led
 # there that an ordinary user may have planted.
 enter() {
@@ -132,6 +209,8 @@ write_file() {
 
 # Writes zoo.cfg and myid, unless they exist.
 prepare() {
+  read_settings
+  check_escapes
   make_directory "$data"
   if is_generated; then
     local within=$conf
@@ -141,16 +220,16 @@ prepare() {
     fi
     make_directory "$within"
     [ -z "$log" ] || make_directory "$log"
-    write_file "$within" "$cfg" <<< "$(each_setting setting)"
+    write_file "$within" "$cfg" <<< "$(generate)"
     if [[ $log == /datalog && -z $(configured dataLogDir) && $(lifetime_of /datalog) != 0 ]]; then
       warn "the log is in $(configured dataDir), so the server does not use the volume at /datalog"
     fi
   fi
   [[ -f $cfg && -r $cfg ]] || fail "$cfg is not a file that user $EUID can read: check its mount and its owner"
   if [ ! -e "$data/myid" ]; then
-    local lines listed
-    lines=$(configured dynamicConfigFile)
-    listed=$(sed -nE "s/^\s*server\.([0-9]+)[=:[:space:]]+$(uname -n)[.:].*/\1/p" "${lines:-$cfg}")
+    local listed
+    [ -n "${ZOO_MY_ID:-}" ] || check_syntax
+    listed=$(list_settings | sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p")
     [[ $listed =~ ^[0-9]+$ ]] || listed=1 # No line has this host, or several do.
     write_file "$data" "$data/myid" <<< "${ZOO_MY_ID:-$listed}"
   fi
@@ -250,9 +329,8 @@ count_members() {
 
 # Fails if the variables of another image describe an ensemble, but the server would run alone.
 check_members() {
-  local dynamic name
-  dynamic=$(configured dynamicConfigFile)
-  [ "$({ configuration; echo; cat "${dynamic:-/dev/null}"; } | grep -cE '^\s*(zookeeper\.)?server\.[0-9]')" -le 1 ] || return 0
+  local name
+  [ "$(list_settings | grep -ac '^server\.[0-9]')" -le 1 ] || return 0
   for name in "${!ZOO_SERVER@}" "${!ZOOKEEPER_@}" "${!ZK_@}" "${!SERVER@}" "${!ADDITIONAL_@}"; do
     [ "$(count_members "$name")" -gt 1 ] || continue
     [ ! -e "$data/myid" ] || warn "$data/myid overrides ZOO_MY_ID, and servers that ran alone have different data:" \
@@ -285,6 +363,8 @@ check_start() {
       ;;
     *) return 0 ;;
   esac
+  check_syntax
+  check_escapes
   check_volumes
   check_members
 }
@@ -318,7 +398,8 @@ check_data() {
 # Reports settings that the server would not use, and passes on those that are not in zoo.cfg.
 check_settings() {
   local name ignored flags
-  ignored=$(each_setting unless_default | grep -vxFf "$cfg" | sed -n 's/=.*//p' | paste -sd ' ')
+  ignored=$(escape "$(each_setting unless_default)" | gamekeeper settings | tr '\0' '\n' |
+    grep -avxFf <(list_settings) | sed -n 's/=.*//p' | paste -sd ' ')
   [ -z "$ignored" ] || warn "$cfg takes precedence, so the variables for these keys have no effect: $ignored"
   for name in "${!ZOO_@}" "${!ZOOKEEPER_@}"; do
     # Kubernetes and `docker --link` define variables for each service.
@@ -343,7 +424,7 @@ check_settings() {
 # VARIABLE…: prints the JVM flags in these variables as a properties file. The server's user can write the scripts
 # that set them, or what those call, so root runs the scripts as that user, and without root's terminal.
 properties() {
-  local script scripts=() runner=() owner user=$EUID
+  local script scripts=() flags runner=() owner user=$EUID
   for script in "$conf"/{zookeeper-env.sh,java.env}; do [ ! -e "$script" ] || scripts+=("$script"); done
   if [[ $EUID == 0 && ${#scripts[@]} != 0 ]]; then
     owner=$(stat -c %u:%g "$(configured dataDir)/gamekeeper" 2> /dev/null) || :
@@ -359,15 +440,26 @@ properties() {
         "or its directory"
     runner=()
   done
-  "${runner[@]}" bash -fc "$(declare -f print_flags); print_flags \"\$@\"" bash "$*" "${scripts[@]}" < /dev/null ||
+  for script in "${scripts[@]}"; do
+    ! "${runner[@]}" grep -qaP '\x00' "$script" || fail "$script is in UTF-16, or is not text: save it in UTF-8"
+  done
+  flags=$("${runner[@]}" bash -fc "$(declare -f print_flags); print_flags \"\$@\"" bash "$*" "${scripts[@]}" < /dev/null) ||
     fail "a script in $conf has exited with code $?: correct it"
+  escape "$flags"
 }
 
 # VARIABLES SCRIPT…: sources the scripts, and prints the flags in the variables.
 print_flags() {
   local names_of_flags=$1
   # shellcheck disable=SC1090 # The operator mounts these files.
-  for script in "${@:2}"; do . "$script" > /dev/null; done
+  for script in "${@:2}"; do
+    # Bash would skip a line with a byte order mark, and stop at a keyword with a carriage return.
+    if LC_ALL=C grep -qa $'^\xef\xbb\xbf\\|\r$' "$script"; then
+      . <(LC_ALL=C sed 's/^\xef\xbb\xbf//; s/\r$//' "$script") > /dev/null
+    else
+      . "$script" > /dev/null
+    fi
+  done
   set +eu
   for name in $names_of_flags; do
     for flag in ${!name//\\/\\\\}; do printf '%s\n' "${flag#-D}"; done

@@ -197,7 +197,7 @@ def test_store_and_password_are_reloaded(site):
 
 def test_secure_port_of_a_server_line_survives_a_reconfiguration(site):
     line = f"server.1=127.0.0.1:{QUORUM + 1}:{ELECTION + 1}:participant"
-    only_line = ["clientPort=", "secureClientPort=", f"{line};;{SECURE_PORT}", "standaloneEnabled=false"]
+    only_line = ["clientPort=0", "secureClientPort=0", f"{line};;{SECURE_PORT}", "standaloneEnabled=false"]
     site.start(*only_line, "reconfigEnabled=true", "skipACL=yes", "tickTime=100")
     own = str(site.path / "server.pem")
     client = KazooClient(f"127.0.0.1:{SECURE_PORT}", use_ssl=True, certfile=own, keyfile=own, verify_certs=False)

@@ -5,6 +5,7 @@
 use crate::console::print_error;
 use anyhow::{Context as _, anyhow, bail};
 use gamekeeper_protocol::path;
+use gamekeeper_text::java;
 use gamekeeper_workload::Server;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::{fmt, io};
@@ -118,7 +119,7 @@ impl ConnectString {
         }
         let hosts: Vec<Host> = hosts
             .split(',')
-            .map(str::trim)
+            .map(java::trim)
             .filter(|entry| !entry.is_empty())
             .map(Host::parse)
             .collect::<Result<_, _>>()?;
@@ -168,6 +169,7 @@ mod tests {
             ("a:/", "a:2181"),
             (" a:1 ,, b,/x/y", "a:1,b:2181/x/y"),
             (":7", "localhost:7"),
+            ("\x01a\u{3000}", "a\u{3000}:2181"),
             ("[::1],[::2]:7/a,b:c", "[::1]:2181,[::2]:7/a,b:c"),
             ("0:0:0:0:0:0:0:1:7,::1:7", "[0:0:0:0:0:0:0:1]:7,[::1]:7"),
             ("::1,2001:db8::a", "[::1]:2181,[2001:db8::a]:2181"),

@@ -51,7 +51,8 @@ fn failure(path: &str, error: ClientError) -> ReadFailure {
 /// The file cannot be read, or has an invalid line.
 pub(super) fn credentials(file: &Path) -> anyhow::Result<Vec<String>> {
     let name = || format!("--auth-file: {}", file.display());
-    let text = std::fs::read_to_string(file).with_context(name)?;
+    let text =
+        gamekeeper_text::read(file, gamekeeper_text::CREDENTIALS_BYTES_MAX).with_context(name)?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     // The message must not contain the line, which is a secret.
     match lines.iter().position(|line| !line.contains(':')) {
@@ -84,7 +85,12 @@ pub(super) async fn read_tree(
             let _ = client.close().await;
             match read {
                 Ok(start) => return Ok(start),
-                Err(ReadFailure::Permanent(reason)) => return Err(cannot(&reason)),
+                Err(ReadFailure::Permanent(mut reason)) => {
+                    if credentials.iter().any(|line| line.ends_with([' ', '\t'])) {
+                        reason += "; a password in --auth-file ends with a space or a tab";
+                    }
+                    return Err(cannot(&reason));
+                }
                 Err(ReadFailure::Retry) => tokio::time::sleep(RETRY).await,
             }
         }
@@ -159,4 +165,23 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
 fn server_deletion_of(node: &StartNode) -> Option<ServerDeletion> {
     let kept = *node.path == *"/" || node.stat.ephemeral_owner != 0;
     (!kept).then_some(ServerDeletion::Ttl(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_read_in_each_form() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for form in gamekeeper_testing::forms::all("ann:owl\nbob:é\n") {
+            std::fs::write(&file, form.bytes).unwrap();
+            let read = credentials(file.path());
+            match form.name {
+                "UTF-16 without a mark" => assert!(read.is_err()),
+                "trailing blanks" => assert_eq!(read.unwrap(), ["ann:owl \t", "bob:é \t"]),
+                name => assert_eq!(read.expect(name), ["ann:owl", "bob:é"], "{name}"),
+            }
+        }
+    }
 }

@@ -11,7 +11,8 @@ use gamekeeper_protocol::{
     ReconfigRequest, Request, SetAclRequest, SetDataRequest, WatchRequest, WatcherType,
     WriteRequest, perms,
 };
-use std::fs;
+use gamekeeper_text::java;
+use gamekeeper_tokio::properties;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -253,10 +254,7 @@ impl Line {
         }
         let members = match self.list('f') {
             None => self.list('m'),
-            Some(path) => {
-                let text = fs::read_to_string(&path);
-                Some(text.map_err(|error| Failure::Usage(format!("cannot read {path}: {error}")))?)
-            }
+            Some(path) => Some(read_members(&path).map_err(Failure::Usage)?),
         };
         let joining = self.list('a');
         let leaving = self.list('r');
@@ -325,6 +323,21 @@ impl Line {
             version: self.version()?,
         })))
     }
+}
+
+/// Reads the file of `reconfig -file` into the list of members that the request carries.
+fn read_members(path: &str) -> Result<String, String> {
+    let bytes = properties::load(path.as_ref())?;
+    let members: Vec<String> = properties::read_members(&bytes)
+        .map_err(|error| format!("{path}: {error}"))?
+        .iter()
+        .filter(|property| property.key != "version")
+        .map(|property| format!("{}={}", property.key, property.value))
+        .collect();
+    if members.is_empty() {
+        return Err(format!("{path} has no server.N line"));
+    }
+    Ok(members.join(","))
 }
 
 fn create(line: &Line) -> Result<Request, Failure> {
@@ -424,16 +437,16 @@ fn acl(text: &str) -> Result<Vec<Acl>, Failure> {
 /// `{"a":1}` is passed through unchanged.
 pub fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let mut rest = line.trim();
+    let mut rest = line.trim_matches(java::is_space);
     while let Some(first) = rest.chars().next() {
         let quoted = match first {
             '"' | '\'' => rest[1..].split_once(first),
             _ => None,
         };
-        let plain = || rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+        let plain = || rest.split_once(java::is_space).unwrap_or((rest, ""));
         let (word, after) = quoted.unwrap_or_else(plain);
         words.push(word.to_owned());
-        rest = after.trim_start();
+        rest = after.trim_start_matches(java::is_space);
     }
     words
 }
@@ -462,6 +475,34 @@ mod tests {
             words,
             ["create", "/a", r#"{"x":1}"#, "two words", "", "\"open"]
         );
+    }
+
+    /// The expected words are what ZooKeeper 3.8's shell makes of the same line.
+    #[test]
+    fn only_the_spaces_of_java_separate_words() {
+        let words = split("\x0b/東\u{3000}京\x0b/a\u{a0}\x01\t\u{85}\r");
+        assert_eq!(words, ["/東\u{3000}京", "/a\u{a0}\x01", "\u{85}"]);
+    }
+
+    #[test]
+    fn file_of_reconfig_is_a_properties_file_in_each_form() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let members = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            let line = parse(&format!("reconfig -file {}", file.path().display()));
+            match line.unwrap().reconfig() {
+                Ok(Request::Write(WriteRequest::Reconfig(request))) => Ok(request.members.unwrap()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        let text = "server.1 = a\\:1\\:2;3\n# one, two\n! three\nserver.2 b:1:2;3\nversion=a\n";
+        let expected = "server.1=a:1:2;3,server.2=b:1:2;3";
+        gamekeeper_testing::forms::assert_read_as(text, expected, members);
+        for second in ["sever.2=b:1:2", "server.1=b:1:2", "server.2=b:1:2 # a"] {
+            let error = members(format!("server.1=a:1:2\n{second}").as_bytes()).unwrap_err();
+            assert!(error.contains("line 2: "), "{error}");
+        }
+        assert!(members(b"# none").unwrap_err().contains("no server.N line"));
     }
 
     #[test]

@@ -9,10 +9,12 @@
 //! | `usage` | `du`: the largest subtrees |
 //! | `quota` | the quota commands |
 //! | `prompt` | reads commands from a terminal or a pipe |
+//! | `pipe` | splits the bytes of a pipe or a file into lines |
 
 pub mod commands;
 mod endpoint;
 mod output;
+mod pipe;
 mod prompt;
 mod quota;
 pub(crate) mod session;

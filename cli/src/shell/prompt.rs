@@ -1,10 +1,12 @@
 //! Reads commands from a terminal, with history and completion, or from a pipe.
 
 use super::commands::COMMANDS;
+use super::pipe::Pipe;
 use super::session::Session;
 use super::{Failure, Shell};
 use crate::console;
 use gamekeeper_client::State;
+use gamekeeper_text::java;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -15,6 +17,7 @@ use rustyline::{
     Cmd, CompletionType, ConditionalEventHandler, Config, Context, Editor, Event, EventContext,
     EventHandler, ExternalPrinter, Helper, KeyCode, KeyEvent, Modifiers,
 };
+use std::io::{self, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -63,6 +66,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
     if let Err(error) = runtime.block_on(shell.connect()) {
         return shell.report_error(error);
     }
+    let mut pipe = (!io::stdin().is_terminal()).then(|| Pipe::new(io::stdin().lock()));
     let mut code = 0;
     while !shell.has_quit && shell.output_error.get().is_none() {
         let state = match &shell.session {
@@ -86,8 +90,17 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         }));
         let number = shell.history.len();
         let prompt = format!("[zk: {}({state}) {number}] ", shell.options.server);
-        match editor.readline(&prompt) {
-            Ok(line) if line.trim().is_empty() || shell.output_error.get().is_some() => {}
+        let line = match &mut pipe {
+            Some(pipe) => match pipe.read_line() {
+                Ok(line) => line.ok_or(ReadlineError::Eof),
+                Err(error) => {
+                    return shell.report_error(Failure::Usage(format!("standard input: {error}")));
+                }
+            },
+            None => editor.readline(&prompt),
+        };
+        match line {
+            Ok(line) if line.chars().all(java::is_space) || shell.output_error.get().is_some() => {}
             Ok(line) => {
                 let last = runtime.block_on(shell.line(line));
                 code = if shell.has_quit { code } else { last };

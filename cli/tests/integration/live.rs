@@ -167,6 +167,9 @@ async fn protected_nodes_are_read_with_credentials() {
     arguments.auth_file = Some(file.clone());
     let error = format!("{:#}", Proxy::open(&arguments).await.unwrap_err());
     assert!(error.ends_with("line 1 is not USER:PASSWORD"), "{error}");
+    std::fs::write(&file, "ann:owl \n").unwrap();
+    let error = format!("{:#}", Proxy::open(&arguments).await.unwrap_err());
+    assert!(error.contains("ends with a space or a tab"), "{error}");
     std::fs::write(&file, "ann:owl\n").unwrap();
     let proxy = Proxy::open(&arguments)
         .await

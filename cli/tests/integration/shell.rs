@@ -26,7 +26,7 @@ impl Shell {
         }
     }
 
-    fn run(&self, arguments: &[&str], input: &str) -> Output {
+    fn run(&self, arguments: &[&str], input: impl AsRef<[u8]>) -> Output {
         let mut child = Command::new(env!("CARGO_BIN_EXE_zkcli"))
             .args(["-waitforconnection", "-server", &self.servers])
             .args(arguments)
@@ -37,7 +37,7 @@ impl Shell {
             .expect("the binary runs");
         let mut stdin = child.stdin.take().expect("a pipe");
         stdin
-            .write_all(input.as_bytes())
+            .write_all(input.as_ref())
             .expect("the shell reads its input");
         drop(stdin);
         child.wait_with_output().expect("the shell exits")
@@ -211,6 +211,26 @@ Not connected
 ";
     assert_eq!(String::from_utf8(output.stderr).expect("text"), expected);
     assert_eq!(output.status.code(), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn piped_commands_are_read_in_each_form() {
+    let shell = Shell::new();
+    let last_line = |bytes: &[u8]| {
+        let output = shell.run(&[], bytes);
+        let [out, err] =
+            [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+        let last = out.lines().rfind(|line| line.starts_with('['));
+        last.filter(|_| err.is_empty())
+            .map(str::to_owned)
+            .ok_or(err)
+    };
+    let text = "create -e /東\u{3000}京\nls /\n";
+    gamekeeper_testing::forms::assert_read_as(text, "[zookeeper, 東\u{3000}京]", last_line);
+    assert_eq!(last_line(b"create -e /a\rls /").unwrap(), "[a, zookeeper]");
+    let error = last_line(b"create /a\ncreate /\xe9\ncreate /b\n").unwrap_err();
+    assert!(error.contains("line 2 is not valid UTF-8"), "{error}");
+    shell.one(&["ls", "/"], 0, "[a, zookeeper]\n", "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

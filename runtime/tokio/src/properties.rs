@@ -1,6 +1,10 @@
 //! The format of Java's properties files, in which `zoo.cfg` and the settings of a client are
 //! written. In Java: `Properties.load`.
 
+use gamekeeper_text::{SETTINGS_BYTES_MAX, java};
+use std::collections::BTreeMap;
+use std::path::Path;
+
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 #[derive(Debug)]
@@ -11,13 +15,58 @@ pub struct Property {
     pub value: String,
 }
 
-/// Parses a Latin-1 file into its properties, in file order. A line that ends with a backslash
+impl Property {
+    /// The property as ZooKeeper uses it, without the spaces around its key and its value.
+    pub fn trimmed(&self) -> Property {
+        Property {
+            line: self.line,
+            key: java::trim(&self.key).to_string(),
+            value: java::trim(&self.value).to_string(),
+        }
+    }
+
+    /// The error for a value that is not what `expected` describes.
+    pub fn reject(&self, expected: &str) -> String {
+        let Property { line, key, value } = self;
+        let hint = if value.contains('#') {
+            "; a comment needs a line of its own"
+        } else {
+            ""
+        };
+        format!("line {line}: {key}={value}: it must be {expected}{hint}")
+    }
+
+    /// Fails if the key is one that `is_known` only without the characters that an editor may not
+    /// show, such as a no-break space or the byte order mark of an appended file.
+    pub fn check_visible(&self, is_known: impl Fn(&str) -> bool) -> Result<(), String> {
+        let Property { line, key, .. } = self;
+        let visible: String = key.chars().filter(char::is_ascii_graphic).collect();
+        if visible == *key || is_known(key) || !is_known(&visible) {
+            return Ok(());
+        }
+        Err(format!(
+            "line {line}: unknown key {}: remove the characters that hide {visible}",
+            escape(key)
+        ))
+    }
+}
+
+/// Reads the bytes of a properties file.
+///
+/// # Errors
+/// A message that names the file.
+pub fn load(path: &Path) -> Result<Vec<u8>, String> {
+    gamekeeper_text::read_bytes(path, SETTINGS_BYTES_MAX)
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+/// Parses a file in ISO 8859-1 into its properties, in file order. A line that ends with a backslash
 /// continues on the next one.
 ///
 /// # Errors
-/// A message that names the line with a malformed escape.
+/// The file is in UTF-16, or a line has a malformed escape.
 pub fn read(bytes: &[u8]) -> Result<Vec<Property>, String> {
-    let text = decode(bytes);
+    let text = decode(bytes)?;
     let mut lines = (1..).zip(text.split('\n'));
     let mut properties = Vec::new();
     while let Some((number, line)) = lines.next() {
@@ -46,15 +95,55 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Property>, String> {
     Ok(properties)
 }
 
+/// Parses a file that lists members, as the dynamic configuration file does, into trimmed
+/// properties. In ZooKeeper: `QuorumPeerConfig.parseDynamicConfig`.
+///
+/// # Errors
+/// A line is not understood. Ignoring it could lose a member, and leave a server to run alone.
+pub fn read_members(bytes: &[u8]) -> Result<Vec<Property>, String> {
+    let all: Vec<Property> = read(bytes)?.iter().map(Property::trimmed).collect();
+    for property @ Property { line, key, value } in &all {
+        let prefixes = ["server.", "group.", "weight."];
+        if key != "version" && !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            return Err(format!(
+                "line {line}: unknown key {}: this file may contain only server.N lines",
+                escape(key)
+            ));
+        }
+        if value.contains('#') {
+            return Err(property.reject("free of #"));
+        }
+    }
+    check_servers_are_unique(&all)?;
+    Ok(all)
+}
+
+/// Fails if a `server.N` key has two values, because the later one would replace a member.
+pub fn check_servers_are_unique(all: &[Property]) -> Result<(), String> {
+    let mut servers = BTreeMap::new();
+    for property @ Property { line, key, value } in all {
+        if key.starts_with("server.")
+            && let Some(earlier) = servers.insert(key, property)
+            && earlier.value != *value
+        {
+            let earlier = earlier.line;
+            return Err(format!(
+                "line {line}: {key} is already defined in line {earlier}"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
 pub fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>, String> {
     let starts: Vec<usize> = read(bytes)?
         .into_iter()
-        .filter_map(|property| unwanted(property.key.trim()).then_some(property.line))
+        .filter_map(|property| unwanted(java::trim(&property.key)).then_some(property.line))
         .collect();
     let mut kept = Vec::new();
     let mut is_dropping = false;
-    for (number, line) in (1..).zip(decode(bytes).lines()) {
+    for (number, line) in (1..).zip(decode(bytes)?.lines()) {
         is_dropping |= starts.contains(&number);
         if !is_dropping {
             kept.extend(line.chars().map(|latin1| latin1 as u8).chain(*b"\n"));
@@ -73,11 +162,10 @@ pub fn escape(value: &str) -> String {
     value.encode_utf16().map(escape).collect()
 }
 
-/// The text of a file in Latin-1, with Unix line ends.
-fn decode(bytes: &[u8]) -> String {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let text: String = bytes.iter().map(|byte| char::from(*byte)).collect();
-    text.replace("\r\n", "\n").replace('\r', "\n")
+/// The text of a file, with Unix line ends.
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let text = java::decode_properties(bytes)?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 fn is_continued(line: &str) -> bool {

@@ -20,12 +20,12 @@ use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::future::Future;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
-use std::{fs, io};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::runtime::Handle;
@@ -219,12 +219,14 @@ impl Tls {
     /// A one-line message that names the file.
     pub fn load_client(path: &Path) -> Result<Option<Arc<Tls>>, String> {
         let shown = path.display();
-        let bytes = fs::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
-        let mut all = properties::read(&bytes).map_err(|error| format!("{shown}: {error}"))?;
-        for property in &mut all {
-            // ZooKeeper trims the keys too, with Java's `String.trim`.
-            property.key = property.key.trim_matches(|letter| letter <= ' ').into();
-            property.value = decode_utf8(property.value.trim_ascii());
+        let bytes = properties::load(path)?;
+        let in_file = |error| format!("{shown}: {error}");
+        let all = properties::read(&bytes).map_err(in_file)?;
+        let all: Vec<Property> = all.iter().map(Property::trimmed).collect();
+        for property in &all {
+            // The client would connect in plaintext if it overlooked this key.
+            let checked = property.check_visible(|key| key == "zookeeper.client.secure");
+            checked.map_err(in_file)?;
         }
         let find = |key: &str| all.iter().rfind(|property| property.key == key);
         let value = |key: &str| {
@@ -256,6 +258,12 @@ impl Tls {
             trust: store("trustStore"),
             names: flag("zookeeper.ssl.hostnameVerification", true)?,
             ..TlsFiles::default()
+        });
+        let tls = tls.map_err(|error| {
+            if all.iter().all(|property| property.value.is_ascii()) {
+                return error;
+            }
+            format!("{error}; {shown} is read as ISO 8859-1, so write characters outside ASCII as \\uXXXX")
         })?;
         Ok(Some(Arc::new(tls)))
     }
@@ -673,13 +681,4 @@ impl AsyncWrite for Connection {
             _ => Poll::Ready(Ok(())),
         }
     }
-}
-
-/// Reinterprets a value of a Latin-1 file as UTF-8, if it is valid as such. Paths and the container's
-/// environment variables are in UTF-8.
-fn decode_utf8(value: &str) -> String {
-    let bytes: Option<Vec<u8>> = value.chars().map(|char| u8::try_from(char).ok()).collect();
-    bytes
-        .and_then(|bytes| String::from_utf8(bytes).ok())
-        .unwrap_or_else(|| value.into())
 }

@@ -5,12 +5,14 @@ use super::kerberos::KerberosCfg;
 use super::keys::{Effect, SUPPORTED, effect};
 use super::{
     AuditTarget, ClientTls, Commands, ConfigError, Diagnostics, FOUR_LETTER_COMMANDS, HttpPort,
-    Result, invalid, jaas, properties,
+    Result, invalid, jaas, lines, values,
 };
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, FRAME_BYTES_MAX};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::service::auth::sasl::Passwords;
+use gamekeeper_text::{SETTINGS_BYTES_MAX, java};
+use gamekeeper_tokio::properties::Property;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs;
@@ -34,33 +36,23 @@ impl File<'_> {
         flags: Flags,
         diagnostics: &'a mut Diagnostics,
     ) -> Result<File<'a>> {
-        let mut file = File {
-            lines: BTreeMap::new(),
-            diagnostics,
-        };
-        for properties::Property { line, key, value } in properties::read(bytes).or_else(invalid)? {
-            let key = key.trim();
-            if key.starts_with("zookeeper.")
-                && (key.ends_with(".skipACL") || key.contains(".super"))
-            {
-                return invalid(format!(
-                    "line {line}: ZooKeeper ignores {key} in this file: remove the line, or remove the \
-                     prefix `zookeeper.` to grant this privilege"
-                ));
+        File::new(lines::read(bytes)?, flags, diagnostics)
+    }
+
+    fn new(
+        properties: Vec<Property>,
+        flags: Flags,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<File<'_>> {
+        values::check(&properties)?;
+        let mut lines = BTreeMap::new();
+        for Property { line, key, value } in properties {
+            if let Some((earlier, _)) = lines.insert(key.clone(), (line, value)) {
+                let warning = format!("line {earlier}: {key} is set again in line {line}");
+                diagnostics.warnings.push(warning);
             }
-            let key = key.strip_prefix("zookeeper.").unwrap_or(key).to_string();
-            let value = value.trim().to_string();
-            let Some((earlier, other)) = file.lines.insert(key.clone(), (line, value.clone()))
-            else {
-                continue;
-            };
-            if key.starts_with("server.") && other != value {
-                return invalid(format!(
-                    "line {line}: {key} is already defined in line {earlier}"
-                ));
-            }
-            file.warn(format!("line {earlier}: {key} is set again in line {line}"));
         }
+        let mut file = File { lines, diagnostics };
         // As in ZooKeeper, the file takes precedence.
         for (key, value) in flags {
             if file.lines.contains_key(&key) {
@@ -223,7 +215,7 @@ impl File<'_> {
         let names: BTreeSet<String> = list
             .split(',')
             .chain(always)
-            .map(|word| word.trim().to_string())
+            .map(|word| java::trim(word).to_string())
             .filter(|word| !word.is_empty())
             .collect();
         if names.contains("*") {
@@ -293,6 +285,17 @@ impl File<'_> {
         })
     }
 
+    /// True if the value is `word`. ZooKeeper takes every other value for `opposite`.
+    pub(crate) fn says(&mut self, key: &str, word: &str, opposite: &str) -> Option<bool> {
+        let (line, value) = self.take(key)?;
+        if value != word && !value.eq_ignore_ascii_case(opposite) {
+            self.warn(format!(
+                "line {line}: {key}={value}: it must be {word} or {opposite}; {opposite} is used"
+            ));
+        }
+        Some(value == word)
+    }
+
     pub(crate) fn audit(&mut self) -> Result<Option<AuditTarget>> {
         let file = self.text("gamekeeper.auditFile").map(PathBuf::from);
         Ok(match (self.switch("audit.enable"), file) {
@@ -319,9 +322,12 @@ impl File<'_> {
     }
 
     pub(crate) fn skips_acls(&mut self) -> bool {
-        let Some((line, _)) = self.take("skipACL").filter(|(_, value)| value == "yes") else {
+        let Some((line, _)) = self.peek("skipACL") else {
             return false;
         };
+        if self.says("skipACL", "yes", "no") != Some(true) {
+            return false;
+        }
         self.warn(format!(
             "line {line}: skipACL=yes: ACLs are not checked, so every client has full access"
         ));
@@ -368,10 +374,8 @@ impl File<'_> {
             }
             return Ok((Passwords::new(), None));
         };
-        let text = fs::read(&path);
         let text =
-            text.map_err(|error| ConfigError(format!("line {line}: cannot read {path}: {error}")))?;
-        let text = String::from_utf8_lossy(&text);
+            jaas::load(&path).map_err(|error| ConfigError(format!("line {line}: {error}")))?;
         let in_file = |error| ConfigError(format!("{path}: {error}"));
         let mut users = jaas::users(&text, section).map_err(in_file)?;
         if let Some(module) = jaas::kerberos(&text, section).map_err(in_file)? {
@@ -415,7 +419,10 @@ impl File<'_> {
             return Ok(Vec::new());
         }
         let schemes = if sasl_only { "sasl" } else { &schemes };
-        let schemes: Vec<String> = schemes.split(',').map(|s| s.trim().to_string()).collect();
+        let schemes: Vec<String> = schemes
+            .split(',')
+            .map(|scheme| java::trim(scheme).to_string())
+            .collect();
         for scheme in &schemes {
             let needed = match scheme.as_str() {
                 "sasl" if !has_sasl => {
@@ -452,8 +459,8 @@ impl File<'_> {
         let keys = ["admin.serverPort", "admin.serverAddress"];
         let is_optional = keys.iter().all(|key| self.peek(key).is_none());
         let is_public = self.flag("gamekeeper.publicAdminServer")?;
-        let admin = match self.text("admin.enableServer") {
-            Some(value) => value != "false",
+        let admin = match self.says("admin.enableServer", "false", "true") {
+            Some(is_disabled) => !is_disabled,
             None => is_public || keys.iter().any(|key| self.lines.contains_key(*key)),
         };
         let (host, commands) = match self.text("admin.serverAddress") {
@@ -537,12 +544,13 @@ impl File<'_> {
                  server.N lines in {path}, or list all servers here and remove line {line}"
             ));
         }
-        let bytes = fs::read(&path).map_err(|error| {
+        let bytes = gamekeeper_text::read_bytes(&path, SETTINGS_BYTES_MAX).map_err(|error| {
             let hint = "put its server.N lines into this file instead";
             ConfigError(format!("line {line}: cannot read {path}: {error}; {hint}"))
         })?;
         let mut diagnostics = Diagnostics::default();
-        let servers = File::parse(&bytes, Flags::new(), &mut diagnostics)
+        let servers = lines::read_dynamic(&bytes)
+            .and_then(|lines| File::new(lines, Flags::new(), &mut diagnostics))
             .and_then(|mut file| file.server_lines());
         self.diagnostics.warnings.extend(
             diagnostics

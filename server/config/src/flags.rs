@@ -9,9 +9,10 @@
 
 use super::script::{self, OPAQUE, UNKNOWN, Variables};
 use super::{ConfigError, Result, invalid, is_same_dir};
+use gamekeeper_text::SETTINGS_BYTES_MAX;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{env, fs, io};
+use std::{env, io};
 
 /// The variables with JVM flags, in the order in which the JVM applies them.
 const VARIABLES: [&str; 8] = [
@@ -101,17 +102,17 @@ pub(crate) fn evaluate(path: &Path, mut variables: Variables) -> Result<Variable
         .iter()
         .flat_map(|dir| scripts(dir.components().as_path()))
     {
-        match fs::read(&script) {
-            Ok(bytes) => script::assign(&String::from_utf8_lossy(&bytes), &mut variables).map_err(
-                |line| {
+        match gamekeeper_text::read(&script, SETTINGS_BYTES_MAX) {
+            Ok(text) => {
+                script::assign(&text.replace("\r\n", "\n"), &mut variables).map_err(|line| {
                     ConfigError(format!(
                         "{}: line {line}: this statement may set JVM flags, but the script is not \
                      executed: replace the statement with plain assignments, or move its settings \
                      to zoo.cfg and remove it",
                         script.display()
                     ))
-                },
-            )?,
+                })?
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 let script = script.display();

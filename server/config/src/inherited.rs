@@ -5,7 +5,7 @@ use super::file::File;
 use super::flags::{self, Flags};
 use super::keys::{Effect, SECURITY_KEYS, effect};
 use super::script::Variables;
-use super::{ConfigError, Diagnostics, Result, ZooCfg, invalid, is_same_dir, properties};
+use super::{Diagnostics, Result, ZooCfg, invalid, is_same_dir, properties};
 use std::fs;
 use std::path::Path;
 
@@ -21,9 +21,10 @@ pub fn check_scripts(cfg: &ZooCfg, other: &Path) -> Result<()> {
     let variables = flags::evaluate(other, Variables::new());
     let named = variables.as_ref().ok().and_then(|all| all.get("ZOOCFG"));
     let other = named.map_or(other.to_path_buf(), |name| other.with_file_name(name));
-    let lines = properties::read(&fs::read(&other).unwrap_or_default()).unwrap_or_default();
+    let bytes = properties::load(&other).unwrap_or_default();
+    let lines = properties::read(&bytes).unwrap_or_default();
     let dir = lines.iter().rfind(|line| line.key == "dataDir");
-    if !dir.is_some_and(|dir| is_same_dir(dir.value.trim().as_ref(), &cfg.data_dir)) {
+    if !dir.is_some_and(|dir| is_same_dir(dir.trimmed().value.as_ref(), &cfg.data_dir)) {
         return Ok(());
     }
     let mut theirs = flags::flags(&variables?)?;
@@ -55,8 +56,7 @@ fn check(cfg: &ZooCfg, mut theirs: Flags, source: &str) -> Result<()> {
     };
     let shown = path.display();
     let mut diagnostics = Diagnostics::default();
-    let text =
-        fs::read(path).map_err(|error| ConfigError(format!("cannot read {shown}: {error}")))?;
+    let text = properties::load(path).or_else(invalid)?;
     let ours = File::parse(&text, flags::read(path)?, &mut diagnostics)?;
     theirs.retain(|key, value| {
         let effect = effect(key, value.as_deref().unwrap_or_default());

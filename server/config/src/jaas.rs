@@ -8,10 +8,17 @@
 
 use super::{Result, invalid};
 use gamekeeper_core::service::auth::sasl::Passwords;
+use gamekeeper_text::CREDENTIALS_BYTES_MAX;
 use std::collections::BTreeMap;
 use std::env;
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+
+/// Reads the text of the file.
+pub(crate) fn load(path: &str) -> Result<String> {
+    gamekeeper_text::read(path, CREDENTIALS_BYTES_MAX)
+        .or_else(|error| invalid(format!("cannot read {path}: {error}")))
+}
 
 /// The options `user_NAME="PASSWORD"` of all login modules in this section.
 pub(crate) fn users(text: &str, section: &str) -> Result<Passwords> {
@@ -60,6 +67,7 @@ fn read(text: &str) -> Result<BTreeMap<String, Options>> {
         text,
         rest: text,
         at: 0,
+        line: 1,
     };
     let mut sections = BTreeMap::new();
     loop {
@@ -68,7 +76,7 @@ fn read(text: &str) -> Result<BTreeMap<String, Options>> {
             Token::End => return Ok(sections),
             Token::Symbol(_) => return tokens.expected("the name of a section"),
         };
-        let line = tokens.line();
+        let line = tokens.line;
         tokens.symbol('{')?;
         let mut options = Options::new();
         while tokens.module(&mut options)? {}
@@ -92,28 +100,25 @@ struct Tokens<'a> {
     rest: &'a str,
     /// Where the last token begins.
     at: usize,
+    /// The line of the last token.
+    line: usize,
 }
 
 impl Tokens<'_> {
-    fn line(&self) -> usize {
-        1 + self.text[..self.at].matches('\n').count()
-    }
-
     fn expected<T>(&self, what: &str) -> Result<T> {
         // Show only one character, because the token may be a password.
         let found = match self.text[self.at..].chars().next() {
             None => "the end of the file".to_string(),
             Some(first) => format!("{first:?}"),
         };
-        invalid(format!(
-            "line {}: expected {what}, not {found}",
-            self.line()
-        ))
+        invalid(format!("line {}: expected {what}, not {found}", self.line))
     }
 
     fn next(&mut self) -> Result<Token> {
         self.skip();
-        self.at = self.text.len() - self.rest.len();
+        let at = self.text.len() - self.rest.len();
+        self.line += self.text[self.at..at].matches('\n').count();
+        self.at = at;
         let mut chars = self.rest.chars();
         let Some(first) = chars.next() else {
             return Ok(Token::End);
@@ -156,7 +161,7 @@ impl Tokens<'_> {
             match chars.next() {
                 Some('"') => break,
                 None | Some('\n' | '\r') => {
-                    let line = self.line();
+                    let line = self.line;
                     return invalid(format!("line {line}: a string has no closing \""));
                 }
                 Some('\\') => {
@@ -189,7 +194,7 @@ impl Tokens<'_> {
     fn module(&mut self, options: &mut Options) -> Result<bool> {
         match self.next()? {
             Token::Text(class) if class.ends_with(KERBEROS) => {
-                options.insert(KERBEROS.to_string(), (self.line(), class));
+                options.insert(KERBEROS.to_string(), (self.line, class));
             }
             Token::Text(_class) => {}
             Token::Symbol('}') => return Ok(false),
@@ -207,7 +212,7 @@ impl Tokens<'_> {
             };
             self.symbol('=')?;
             let value = self.text("a value in quotes")?;
-            options.insert(key, (self.line(), value));
+            options.insert(key, (self.line, value));
         }
     }
 }

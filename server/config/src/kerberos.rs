@@ -3,6 +3,7 @@
 use super::file::File;
 use super::{ConfigError, Result, invalid};
 use gamekeeper_kerberos::{Mapping, Principal, Rules, Settings};
+use gamekeeper_text::{SETTINGS_BYTES_MAX, java};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -115,16 +116,17 @@ fn include(path: &Path, depth: usize, options: &mut Options) -> Result<()> {
             path.display()
         ));
     }
-    let bytes = fs::read(path).map_err(|error| unreadable(path, error))?;
+    let text =
+        gamekeeper_text::read(path, SETTINGS_BYTES_MAX).map_err(|error| unreadable(path, error))?;
     let mut is_in_section = false;
     let mut braces = 0usize;
-    for line in String::from_utf8_lossy(&bytes).lines().map(str::trim) {
+    for line in text.lines().map(java::trim) {
         if line.starts_with(['#', ';']) {
             continue;
         } else if let Some(other) = line.strip_prefix("include ") {
-            include(Path::new(other.trim()), depth + 1, options)?;
+            include(Path::new(java::trim(other)), depth + 1, options)?;
         } else if let Some(dir) = line.strip_prefix("includedir ") {
-            let dir = Path::new(dir.trim());
+            let dir = Path::new(java::trim(dir));
             for other in included_files(dir).map_err(|error| unreadable(dir, error))? {
                 include(&other, depth + 1, options)?;
             }
@@ -139,8 +141,8 @@ fn include(path: &Path, depth: usize, options: &mut Options) -> Result<()> {
             && is_in_section
             && braces == 0
         {
-            let value = value.trim().trim_matches(['"', '\'']).to_string();
-            options.entry(key.trim().to_string()).or_insert(value);
+            let value = java::trim(value).trim_matches(['"', '\'']).to_string();
+            options.entry(java::trim(key).to_string()).or_insert(value);
         }
     }
     Ok(())

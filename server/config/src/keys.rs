@@ -391,7 +391,7 @@ pub(crate) fn effect(key: &str, value: &str) -> Effect {
     } else if is_in(IRRELEVANT) {
         Effect::Irrelevant
     } else if key == "version" {
-        // ZooKeeper writes this line into a dynamic configuration file. It is not a setting.
+        // ZooKeeper prints this line after the members. It is not a setting.
         Effect::Redundant
     } else {
         unlisted(key, value)
@@ -454,6 +454,11 @@ fn asks_for_protection(key: &str, value: &str) -> bool {
 
 /// The intended key, if this one looks like a typo.
 fn intended(key: &str) -> Option<String> {
+    // The distance takes time and memory in proportion to the product of the lengths.
+    const KEY_BYTES_MAX: usize = 100;
+    if key.len() > KEY_BYTES_MAX {
+        return None;
+    }
     let key = key.to_lowercase();
     let name = key.trim_end_matches(|char: char| char.is_ascii_digit());
     let number = &key[name.len()..];
@@ -468,7 +473,11 @@ fn intended(key: &str) -> Option<String> {
         .chain(UNSUPPORTED_SECURITY.iter().map(|setting| setting.key));
     let known = known.chain(UNSUPPORTED.iter().map(|(known, _)| *known));
     let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &key);
-    let (distance, nearest) = known.map(|known| (distance(known), known)).min()?;
+    let length = key.chars().count();
+    let (distance, nearest) = known
+        .filter(|known| known.len().abs_diff(length) <= 2)
+        .map(|known| (distance(known), known))
+        .min()?;
     (distance <= 2 && distance * 3 < key.len()).then(|| nearest.to_string())
 }
 

@@ -13,11 +13,15 @@ pub mod inherited;
 mod jaas;
 pub mod kerberos;
 mod keys;
+mod lines;
 pub mod memory;
 mod quorum_auth;
 pub mod rewrite;
 mod script;
 mod tls;
+mod values;
+
+pub use lines::list_settings;
 
 use file::{FLAG_LINE, File};
 use flags::Flags;
@@ -28,11 +32,13 @@ use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::Accounts;
 use gamekeeper_server::credentials::PeerAuth;
 use gamekeeper_server::quorum_addr;
+use gamekeeper_text::{SETTINGS_BYTES_MAX, java};
 use gamekeeper_tokio::properties;
 use gamekeeper_tokio::tls::{ClientNames, PeerCertificate, TlsFiles};
 use kerberos::KerberosCfg;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
@@ -244,8 +250,7 @@ impl ZooCfg {
     /// Reads a file, the JVM flags that apply to it, and the file `myid` in its `dataDir`.
     pub fn read(path: &Path, diagnostics: &mut Diagnostics) -> Result<ZooCfg> {
         let shown = path.display();
-        let text =
-            fs::read(path).map_err(|error| ConfigError(format!("cannot read {shown}: {error}")))?;
+        let text = properties::load(path).or_else(invalid)?;
         let cfg = ZooCfg::with_flags(&text, flags::read(path)?, diagnostics);
         let locate = |text: &str| match text.strip_prefix(&format!("line {FLAG_LINE}:")) {
             Some(rest) => format!("JVM flag:{rest}"),
@@ -278,14 +283,13 @@ impl ZooCfg {
         };
         let data_dir = PathBuf::from(data_dir);
         let servers = file.servers()?;
-        let standalone = file.text("standaloneEnabled");
-        let standalone = standalone.is_none_or(|text| !text.eq_ignore_ascii_case("false"));
+        let standalone = file.flag_or("standaloneEnabled", true)?;
         let me = match servers.len() {
-            0 => standalone_id(&data_dir),
+            0 => standalone_id(&data_dir)?,
             // With a single `server.N` line, N is used only if there is no `myid`. Otherwise a new
             // Kubernetes pod with an outdated file would take the identity of the listed server.
             1 if !data_dir.join("myid").exists() => *servers.keys().next().expect("one"),
-            1 if standalone => standalone_id(&data_dir),
+            1 if standalone => standalone_id(&data_dir)?,
             _ => my_id(&data_dir, &servers)?,
         };
         let only_line = if standalone && servers.len() == 1 {
@@ -307,7 +311,7 @@ impl ZooCfg {
                 "minSessionTimeout ({min_ms}) is greater than maxSessionTimeout ({max_ms})"
             ));
         }
-        let everywhere = file.switch("quorumListenOnAllIPs");
+        let everywhere = file.flag("quorumListenOnAllIPs")?;
         let log_dir = file.text("dataLogDir").map(PathBuf::from);
         file.warn_of_stores_without_location();
         let client_tls = file.client_tls(this_server)?;
@@ -358,9 +362,9 @@ impl ZooCfg {
                 1..=u64::from(u32::MAX),
             ),
             enforces_quotas: file.switch("enforceQuota"),
-            leader_serves: file.text("leaderServes").is_none_or(|text| text != "no"),
+            leader_serves: file.says("leaderServes", "no", "yes") != Some(true),
             read_only_mode,
-            may_reconfigure: file.switch("reconfigEnabled"),
+            may_reconfigure: file.flag("reconfigEnabled")?,
             may_bootstrap: file.flag_or("gamekeeper.bootstrap", true)?,
             takes_over: file.flag_or("gamekeeper.takeover", false)?,
             standalone,
@@ -531,35 +535,54 @@ fn peer_addr(this_server: Option<&Member>, everywhere: bool) -> SocketAddr {
     }
 }
 
+/// The number in the file `myid`.
+fn read_myid(path: &Path) -> io::Result<i64> {
+    let text = gamekeeper_text::read(path, SETTINGS_BYTES_MAX)?;
+    let first = java::trim(text.lines().next().unwrap_or_default());
+    // The file may be a link to one that only root can read, so its content is not shown.
+    let malformed =
+        |_| io::Error::new(ErrorKind::InvalidData, "it does not begin with a server id");
+    first.parse().map_err(malformed)
+}
+
 /// The id in `myid`, which a standalone server need not have.
-fn standalone_id(data_dir: &Path) -> ServerId {
-    let text = fs::read_to_string(data_dir.join("myid")).unwrap_or_default();
-    ServerId(text.trim().parse().unwrap_or(1))
+fn standalone_id(data_dir: &Path) -> Result<ServerId> {
+    let path = data_dir.join("myid");
+    match read_myid(&path) {
+        Ok(id) => Ok(ServerId(id.try_into().unwrap_or(1))),
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::InvalidData | ErrorKind::FileTooLarge
+            ) =>
+        {
+            let hint = "a standalone server needs no such file, and then has the id 1";
+            invalid(format!("cannot read {}: {error}; {hint}", path.display()))
+        }
+        Err(_) => Ok(ServerId(1)),
+    }
 }
 
 fn my_id(data_dir: &Path, servers: &BTreeMap<ServerId, Member>) -> Result<ServerId> {
     let path = data_dir.join("myid");
     let shown = path.display();
-    let text = fs::read_to_string(&path).map_err(|error| {
+    let number = read_myid(&path).map_err(|error| {
         let hint = "it must contain this server's id, the N of its server.N line";
         ConfigError(format!("cannot read {shown}: {error}; {hint}"))
     })?;
-    let first = text.lines().next().unwrap_or_default().trim();
-    let known = |id: &ServerId| servers.contains_key(id);
-    match first.parse().map(ServerId) {
-        Ok(id) if known(&id) => Ok(id),
-        Ok(_) => invalid(format!(
-            "{shown} contains {first:?}, but there is no server.{first} line"
-        )),
-        // The file may be a link to one that only root can read, so its content is not shown.
-        Err(_) => invalid(format!(
-            "{shown} does not begin with a server id; it must contain the N of this server's server.N line"
+    match number.try_into().map(ServerId) {
+        Ok(id) if servers.contains_key(&id) => Ok(id),
+        Ok(_) | Err(_) => invalid(format!(
+            "{shown} contains \"{number}\", but there is no server.{number} line"
         )),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    mod saved_files;
+    mod values;
+
     use super::*;
     use gamekeeper_core::service::auth::sasl::Passwords;
 
@@ -850,11 +873,7 @@ mod tests {
     #[test]
     fn members_can_be_in_a_dynamic_configuration_file() {
         let path = std::env::temp_dir().join(format!("zoo.cfg.dynamic.{}", std::process::id()));
-        fs::write(
-            &path,
-            "server.7=a:1:2:participant;127.0.0.1:3\nversion=0\ngroup.1=7",
-        )
-        .unwrap();
+        fs::write(&path, "server.7=a:1:2:participant;127.0.0.1:3\n\ngroup.1=7").unwrap();
         let text = format!("dataDir=/tmp/d\ndynamicConfigFile={}", path.display());
         let cfg = parse(&text).unwrap();
         assert_eq!(cfg.client_addr, "127.0.0.1:3".parse().unwrap());

@@ -7,7 +7,6 @@ use super::{ConfigError, Result, invalid, jaas};
 use gamekeeper_server::credentials::{Login, PeerAuth};
 use sha2::Sha256;
 use std::collections::BTreeMap;
-use std::fs;
 
 /// The PBKDF2 rounds that turn a password into a key. All servers must use the same number.
 const ROUNDS: u32 = 16_384;
@@ -55,9 +54,7 @@ impl File<'_> {
                  the file with the sections QuorumServer and QuorumLearner",
             );
         };
-        let text = fs::read(path);
-        let text = text.map_err(|error| ConfigError(format!("cannot read {path}: {error}")))?;
-        let text = String::from_utf8_lossy(&text).into_owned();
+        let text = jaas::load(path)?;
         let path = path.to_string();
         let jaas = Jaas { path, text };
         let mut auth = PeerAuth::new(self.accepted_logins(&jaas)?, rand::random());
@@ -161,6 +158,7 @@ fn derive_login(user: &str, password: &str) -> Login {
 mod tests {
     use super::super::{Diagnostics, ZooCfg};
     use super::*;
+    use std::fs;
 
     const SERVER: &str = "QuorumServer { M required user_zk=\"0123456789abcdef\"; };";
     const LEARNER: &str =

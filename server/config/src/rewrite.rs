@@ -35,7 +35,7 @@ pub fn rewrite(
         ));
     }
     let path = std::path::absolute(path)?;
-    let old = fs::read(&path)?;
+    let old = properties::load(&path).map_err(io::Error::other)?;
     let like = fs::metadata(&path)?;
     // Do not replace a read-only file. The rename below would succeed, because it needs write
     // permission only on the directory.

@@ -183,10 +183,10 @@ impl Script<'_> {
             *old = new;
             return;
         }
-        let has = |value: &str, word| value.split_whitespace().any(|other| other == word);
+        let has = |value: &str, word| value.split_ascii_whitespace().any(|other| other == word);
         let words = old
-            .split_whitespace()
-            .chain(new.split_whitespace())
+            .split_ascii_whitespace()
+            .chain(new.split_ascii_whitespace())
             .map(|word| {
                 if has(old, word) && has(&new, word) {
                     word.to_string()
@@ -197,12 +197,12 @@ impl Script<'_> {
         let mut seen = BTreeSet::new();
         let words: Vec<String> = words.filter(|word| seen.insert(word.clone())).collect();
         // Whitespace at either end separates the value from adjacent text.
-        let lead = if new.starts_with(char::is_whitespace) {
+        let lead = if new.starts_with(|char: char| char.is_ascii_whitespace()) {
             " "
         } else {
             ""
         };
-        let trail = if new.ends_with(char::is_whitespace) {
+        let trail = if new.ends_with(|char: char| char.is_ascii_whitespace()) {
             " "
         } else {
             ""

@@ -3,6 +3,7 @@
 use super::file::{File, resolve};
 use super::{ClientTls, ConfigError, HttpTls, PeerTls, Result, invalid};
 use gamekeeper_core::members::Member;
+use gamekeeper_text::java;
 use gamekeeper_tokio::tls::{ClientNames, PeerCertificate, Store, Suites, TlsFiles};
 use std::net::{Ipv6Addr, SocketAddr};
 
@@ -249,7 +250,7 @@ impl File<'_> {
         };
         let mut names: Vec<&str> = list
             .split(',')
-            .map(str::trim)
+            .map(java::trim)
             .filter(|name| !name.is_empty())
             .collect();
         let selected = select(suites, &names);

@@ -4,9 +4,10 @@ use anyhow::Context as _;
 use gamekeeper_config::kerberos::KerberosCfg;
 use gamekeeper_core::service::auth::gssapi::{self, SharedAcceptor};
 use gamekeeper_kerberos::{Acceptor, Exchange, Keytab, Reason, Step};
+use gamekeeper_text::CREDENTIALS_BYTES_MAX;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
-use std::{fmt, fs, thread};
+use std::{fmt, thread};
 use tracing::{info, warn};
 
 /// How often the keytab is read. The KDC uses a new key immediately, and clients do not retry after
@@ -16,7 +17,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_millis(100);
 /// Reads and validates the keytab.
 pub fn read_keytab(cfg: &KerberosCfg) -> anyhow::Result<Keytab> {
     let path = cfg.keytab.display();
-    let file = fs::read(&cfg.keytab);
+    let file = gamekeeper_text::read_bytes(&cfg.keytab, CREDENTIALS_BYTES_MAX);
     let file = file.with_context(|| format!("cannot read the keytab {path}"))?;
     Keytab::parse(&file, &cfg.principal).with_context(|| format!("cannot use the keytab {path}"))
 }

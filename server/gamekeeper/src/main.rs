@@ -134,6 +134,14 @@ enum Command {
     },
     /// Print a Gamekeeper or Apache ZooKeeper log or snapshot file as JSON lines
     Dump { file: PathBuf },
+    /// Print each KEY=VALUE of the configuration on standard input, followed by a NUL character.
+    /// The container's entrypoint uses this command to find the same values as the server
+    #[command(hide = true)]
+    Settings {
+        /// Include the JVM flags that apply to this file
+        #[arg(long, value_name = "ZOO.CFG")]
+        flags_of: Option<PathBuf>,
+    },
     /// Show the role, replication lag and voting status of every member of an ensemble
     ///
     /// The exit code is 1 if a member does not serve clients, cannot vote yet, or reports a
@@ -252,6 +260,13 @@ async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(u8::from(!accept_loss)));
         }
         Command::Dump { file } => data::dump(file, &mut io::stdout().lock())?,
+        Command::Settings { flags_of } => {
+            for (key, value) in gamekeeper_config::list_settings(io::stdin(), flags_of.as_deref())?
+            {
+                check_output(write!(io::stdout(), "{key}={value}\0"));
+            }
+            check_output(io::stdout().flush());
+        }
         Command::Status {
             config,
             local,

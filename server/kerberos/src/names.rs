@@ -123,14 +123,14 @@ impl Rules {
     /// Parses a sequence of `DEFAULT` and `RULE:[n:format](regex)s/from/to/g`.
     pub fn parse(text: &str) -> Result<Rules, RuleError> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
+        let mut rest = text.trim_ascii();
         while !rest.is_empty() {
             let start = rest;
             rules.push(Rule::parse(&mut rest).map_err(|why| RuleError {
                 rest: start.to_string(),
                 why,
             })?);
-            rest = rest.trim_start();
+            rest = rest.trim_ascii_start();
         }
         Ok(Rules(rules))
     }

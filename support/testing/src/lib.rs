@@ -1,5 +1,6 @@
 //! What the tests of several crates share.
 
+pub mod forms;
 pub mod imports;
 
 use std::env;

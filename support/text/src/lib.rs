@@ -3,6 +3,8 @@
 //! Text is UTF-8, unless a byte order mark says that it is UTF-16. The mark is dropped, and line
 //! ends are kept. An error names the cause, and the caller adds the name of the file.
 
+pub mod java;
+
 use encoding_rs::{Decoder, DecoderResult, UTF_8};
 use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, Read};
@@ -10,6 +12,14 @@ use std::path::Path;
 
 /// The unit in which limits are stated.
 pub const MIB: u64 = 1 << 20;
+
+/// The limit for a file of settings, which usually has a few kilobytes.
+pub const SETTINGS_BYTES_MAX: u64 = MIB;
+
+/// The limit for a file with the keys, certificates or passwords of many users.
+pub const CREDENTIALS_BYTES_MAX: u64 = 16 * MIB;
+
+const HAS_NUL: &str = "has a NUL character, as in UTF-16 without a byte order mark";
 
 /// Reads the text of a file of at most `bytes_max` bytes.
 pub fn read(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<String> {
@@ -65,6 +75,7 @@ enum Next {
     Text,
     End,
     Malformed,
+    Truncated,
     /// No format allows this character, and UTF-16 without a mark would pass as UTF-8 with it.
     Nul,
 }
@@ -91,6 +102,7 @@ impl<R: BufRead> Reader<R> {
                 .decode_to_string_without_replacement(bytes, &mut self.text, is_last);
         self.source.consume(length);
         self.next = match result {
+            DecoderResult::Malformed(..) if is_last => Next::Truncated,
             DecoderResult::Malformed(..) => Next::Malformed,
             DecoderResult::InputEmpty if is_last => Next::End,
             DecoderResult::InputEmpty | DecoderResult::OutputFull => Next::Text,
@@ -104,7 +116,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn reject(&self, cause: &str) -> io::Error {
-        let message = format!("line {} {cause}: save the text as UTF-8", self.line);
+        let message = format!("line {} {cause}: it must be text in UTF-8", self.line);
         io::Error::new(ErrorKind::InvalidData, message)
     }
 }
@@ -119,10 +131,10 @@ impl<R: BufRead> BufRead for Reader<R> {
                     let encoding = self.decoder.encoding().name();
                     return Err(self.reject(&format!("is not valid {encoding}")));
                 }
-                Next::Nul => {
-                    let cause = "has a NUL character, as in UTF-16 without a byte order mark";
-                    return Err(self.reject(cause));
+                Next::Truncated => {
+                    return Err(self.reject("ends within a character, as in a truncated file"));
                 }
+                Next::Nul => return Err(self.reject(HAS_NUL)),
             }
         }
         Ok(&self.text.as_bytes()[self.consumed..])

@@ -27,9 +27,9 @@ fn byte_order_mark_selects_the_encoding_and_is_dropped() {
 fn malformed_text_is_an_error_that_names_the_line() {
     let cases: [(&[u8], &str); 6] = [
         (b"a\ncaf\xe9\n", "line 2 is not valid UTF-8"),
-        (b"a\n\n\xe6\x9d", "line 3 is not valid UTF-8"),
+        (b"a\n\n\xe6\x9d", "line 3 ends within a character"),
         (b"\xff\xfea\0\n\0\0\xd8a\0", "line 2 is not valid UTF-16LE"),
-        (b"\xfe\xff\0a\0", "line 1 is not valid UTF-16BE"),
+        (b"\xfe\xff\0a\0", "line 1 ends within a character"),
         (b"a\0\n\0", "line 1 has a NUL character, as in UTF-16"),
         (b"\xff\xfe\0\0a\0\0\0", "line 1 has a NUL character"),
     ];

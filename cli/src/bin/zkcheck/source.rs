@@ -4,7 +4,7 @@ use anyhow::bail;
 use gamekeeper_checker::history::{self, Entry, History, Reader};
 use gamekeeper_linearizability::cli::Input;
 use gamekeeper_linearizability::formats::Format;
-use std::io::BufReader;
+use std::io::{self, BufRead, BufReader};
 
 /// Bytes read at a time.
 const BUFFER_BYTES: usize = 1 << 18;
@@ -17,9 +17,13 @@ pub fn read(input: &mut Input) -> anyhow::Result<History> {
     if let Some(format) = Format::recognise(input.beginning()) {
         bail!("is not a ZooKeeper history; check the format `{format}` with `histcheck`");
     }
-    let bytes = input.bytes()?;
     // The message already includes its source, which `?` would repeat.
-    history::read(BufReader::with_capacity(BUFFER_BYTES, bytes)).map_err(anyhow::Error::msg)
+    history::read(open_text(input)?).map_err(anyhow::Error::msg)
+}
+
+fn open_text(input: &mut Input) -> io::Result<impl BufRead + use<>> {
+    let bytes = BufReader::with_capacity(BUFFER_BYTES, input.bytes()?);
+    Ok(gamekeeper_text::Reader::new(bytes))
 }
 
 /// Returns the line number of a record, or its record number if the input cannot be reread.
@@ -32,7 +36,7 @@ pub fn location(input: &mut Input, record: usize) -> String {
 }
 
 fn line_of(input: &mut Input, record: usize) -> Option<u64> {
-    let mut reader = Reader::new(BufReader::new(input.bytes().ok()?)).ok()?;
+    let mut reader = Reader::new(open_text(input).ok()?).ok()?;
     let mut left = record + 1;
     while left > 0 {
         match reader.entry().ok()?? {

@@ -113,7 +113,7 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         ("truncated in the header", truncated_header, "line 1"),
         ("garbage", garbage, "zkcheck: -: "),
         ("zeros", vec![0; 100_000], "zkcheck: -: "),
-        ("invalid UTF-8", not_utf8, "line 3: invalid UTF-8"),
+        ("invalid UTF-8", not_utf8, "line 3 is not valid UTF-8"),
         ("no header", no_header, "line 1"),
         ("a future version", future, "version"),
         ("a field missing", no_xid, "line 3, field `xid`"),

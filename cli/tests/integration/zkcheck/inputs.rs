@@ -60,6 +60,17 @@ fn streams_byte_order_marks_and_line_endings_are_accepted() {
 }
 
 #[test]
+fn history_is_read_in_each_form() {
+    gamekeeper_testing::forms::assert_read_as(NATIVE, "Some(0)", |bytes| {
+        let output = run(&[], &file("forms.jsonl", bytes));
+        match output.status.code() {
+            Some(2) => Err(printed_text(&output)),
+            code => Ok(format!("{code:?}")),
+        }
+    });
+}
+
+#[test]
 fn standard_input_cannot_be_passed_twice() {
     let file = file("once.jsonl", NATIVE);
     assert_rejected(&shell(r#""$0" - - < "$1""#, &file), &["standard input"]);

@@ -17,7 +17,7 @@ grep -q "^server\.$id=" /etc/gamekeeper/zoo.cfg ||
 
 mkdir -p "$DATA_DIR"
 if [ -s "$DATA_DIR/myid" ]; then
-  stored=$(tr -d '[:space:]' < "$DATA_DIR/myid")
+  stored=$(tr -cd 0-9 < "$DATA_DIR/myid")
   [ "$stored" = "$id" ] ||
     fail "this pod is server $id, but its volume belongs to server $stored. Correct the chart's value \`firstServerId\`"
 else

@@ -11,10 +11,10 @@ mod pkcs12;
 
 use crate::certificate::Certificate;
 use crate::signature::signing_key;
+use gamekeeper_text::{CREDENTIALS_BYTES_MAX, SETTINGS_BYTES_MAX};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::CertifiedKey;
 use std::fmt;
-use std::fs;
 use std::path::PathBuf;
 
 /// A key store or a trust store.
@@ -139,6 +139,19 @@ impl Store {
         format!("{}: {error}", self.path.display())
     }
 
+    /// Describes an error in the content of the store.
+    fn explain(&self, error: &Error, source: &Source) -> String {
+        let text = self.describe(error);
+        let is_password = matches!(error, Error::Password | Error::KeyPassword);
+        if is_password && source.password.ends_with([' ', '\t', '\r', '\n']) {
+            format!(
+                "{text}. The password ends with a space or a tab, or its file has an empty line"
+            )
+        } else {
+            text
+        }
+    }
+
     /// Reads the store's file and its password.
     pub(crate) fn read(&self) -> std::result::Result<Source, String> {
         self.read_files().map_err(|error| self.describe(&error))
@@ -148,7 +161,7 @@ impl Store {
     /// currently valid certificate is preferred.
     pub(crate) fn key_in(&self, source: &Source) -> std::result::Result<CertifiedKey, String> {
         let key = Contents::parse(&source.bytes, &source.password).and_then(Contents::key);
-        key.map_err(|error| self.describe(&error))
+        key.map_err(|error| self.explain(&error, source))
     }
 
     /// The trusted certificates.
@@ -159,17 +172,17 @@ impl Store {
     ) -> std::result::Result<Vec<CertificateDer<'static>>, String> {
         match Contents::parse(&source.bytes, &source.password).and_then(Contents::trusted) {
             Err(Error::Empty) if may_be_empty => Ok(Vec::new()),
-            trusted => trusted.map_err(|error| self.describe(&error)),
+            trusted => trusted.map_err(|error| self.explain(&error, source)),
         }
     }
 
     fn read_files(&self) -> Result<Source> {
-        let bytes = fs::read(&self.path);
+        let bytes = gamekeeper_text::read_bytes(&self.path, CREDENTIALS_BYTES_MAX);
         let bytes = bytes.map_err(|error| Error::Other(format!("cannot read it: {error}")))?;
         let password = match &self.password {
             Password::Text(text) => text.clone(),
             Password::File(path) => {
-                let text = fs::read_to_string(path).map_err(|error| {
+                let text = gamekeeper_text::read(path, SETTINGS_BYTES_MAX).map_err(|error| {
                     let path = path.display();
                     Error::Other(format!("cannot read its password from {path}: {error}"))
                 })?;
@@ -187,7 +200,13 @@ impl Contents {
             _ if bytes.starts_with(&jks::MAGIC) => jks::read(bytes, password),
             // A DER `SEQUENCE` of 128 bytes or more. Text never begins with these bytes.
             [0x30, 0x80..=0x84, ..] => pkcs12::read(bytes, password),
-            _ => pem::read(&String::from_utf8_lossy(bytes), password),
+            _ => match gamekeeper_text::decode(bytes) {
+                Ok(text) => pem::read(&text, password),
+                Err(error) => Err(Error::Other(format!(
+                    "{}. As PEM, {error}",
+                    Error::Malformed
+                ))),
+            },
         }
     }
 

@@ -1,6 +1,8 @@
 //! Reads the stores that `tests/stores/generate.sh` has made with keytool and OpenSSL.
 
 use super::*;
+use gamekeeper_testing::forms;
+use std::fs;
 
 impl Store {
     fn key(&self) -> std::result::Result<CertifiedKey, String> {
@@ -92,15 +94,29 @@ fn unusable_stores_are_explained() {
 fn password_is_read_from_a_file_without_its_line_end() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let store = Store::new(&path("java-8.jks"), Some("unused"), file.path().to_str());
-    for (text, is_right) in [
-        ("secret", true),
-        ("secret\n", true),
-        ("secret\r\n", true),
-        ("secret \n", false),
-    ] {
-        fs::write(&file, text).unwrap();
-        assert_eq!(store.key().is_ok(), is_right, "{text:?}");
+    for form in forms::all("secret\n") {
+        fs::write(&file, form.bytes).unwrap();
+        let cause = match form.name {
+            "trailing blanks" => "ends with a space or a tab",
+            "UTF-16 without a mark" => "UTF-16",
+            _ => "accepted",
+        };
+        let result = store.key().err().unwrap_or("accepted".into());
+        assert!(result.contains(cause), "{}: {result}", form.name);
     }
+    fs::write(&file, "secret").unwrap();
+    store.key().unwrap();
+}
+
+#[test]
+fn pem_file_is_read_in_each_form() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let store = Store::new(file.path().to_str().unwrap(), Some("secret"), None);
+    let text = fs::read_to_string(path("traditional.pem")).unwrap();
+    forms::assert_read_as(&text, "own issuer", |bytes| {
+        fs::write(&file, bytes).unwrap();
+        Ok(names(&store.key()?.cert))
+    });
 }
 
 /// A reload can read a truncated store if a tool is rewriting the file at that moment.
@@ -129,5 +145,16 @@ fn truncated_or_modified_stores_are_rejected() {
             (!password.is_empty()).then_some(Error::Password),
             "{name}"
         );
+    }
+}
+
+#[test]
+fn store_and_password_file_have_a_size_limit() {
+    for store in [
+        Store::new("/dev/zero", None, None),
+        Store::new(&path("java-8.jks"), None, Some("/dev/zero")),
+    ] {
+        let error = store.key().unwrap_err();
+        assert!(error.contains("larger than the limit"), "{error}");
     }
 }

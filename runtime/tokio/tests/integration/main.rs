@@ -82,6 +82,7 @@ fn client_settings_are_parsed_as_java_properties() {
     let file = dir.path().join("client.properties");
     let is_secure = |line: &str| {
         let store = format!("zookeeper.ssl.trustStore.location : {}", trust.display());
+        let store = store.replace('ä', r"\u00e4");
         std::fs::write(&file, format!("{store}\n{line}\n")).unwrap();
         gamekeeper_tokio::tls::Tls::load_client(&file).map(|tls| tls.is_some())
     };
@@ -108,5 +109,31 @@ fn client_settings_are_parsed_as_java_properties() {
             error.contains("line 2: zookeeper.client.secure must be"),
             "{error}"
         );
+    }
+}
+
+#[test]
+fn client_settings_are_iso_8859_1_in_each_form() {
+    let dir = tempfile::tempdir().unwrap();
+    let trust = dir.path().join("ä.pem");
+    std::fs::write(trust, include_bytes!("../certificates/ca.pem")).unwrap();
+    let file = dir.path().join("client.properties");
+    let is_secure = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).unwrap();
+        gamekeeper_tokio::tls::Tls::load_client(&file).map(|tls| tls.is_some().to_string())
+    };
+    let start = format!(
+        "zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location={}",
+        dir.path().display()
+    );
+    let escaped = format!("{start}/\\u00e4.pem\n");
+    gamekeeper_testing::forms::assert_read_as(&escaped, "true", is_secure);
+    let latin1 = [start.as_bytes(), b"/\xe4.pem"].concat();
+    assert_eq!(is_secure(&latin1).unwrap(), "true");
+    let error = is_secure(format!("{start}/ä.pem").as_bytes()).unwrap_err();
+    assert!(error.contains("ISO 8859-1"), "{error}");
+    for hidden in ["\u{feff}", "\u{a0}"] {
+        let error = is_secure(format!("\n{hidden}{escaped}").as_bytes()).unwrap_err();
+        assert!(error.contains("line 2: "), "{error}");
     }
 }

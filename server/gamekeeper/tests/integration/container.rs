@@ -4,6 +4,7 @@
 
 use crate::binary::{BINARY, Site, temp_dir};
 use crate::operator::{admin_site, connect, get};
+use gamekeeper_testing::forms;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::Path;
@@ -315,14 +316,94 @@ fn the_server_id_comes_from_the_host_name_in_either_configuration_file() {
     }
 }
 
+/// Returns the server id that the entrypoint finds through `cfg`, or its error.
+fn chosen_id(dir: &Path, cfg: &[u8]) -> Result<String, String> {
+    fs::write(dir.join("zoo.cfg"), cfg).expect("writes");
+    let output = entrypoint(dir).arg("true").output().expect("runs");
+    let id = fs::read_to_string(dir.join("myid"));
+    let _ = fs::remove_file(dir.join("myid"));
+    id.map_err(|_| String::from_utf8_lossy(&output.stderr).into())
+}
+
+#[test]
+fn the_entrypoint_finds_the_same_values_as_the_server() {
+    let host = Command::new("uname").arg("-n").output().expect("runs");
+    let host = String::from_utf8(host.stdout).expect("is UTF-8");
+    let dir = temp_dir();
+    let path = dir.path().display();
+    let members = format!("\u{feff}server.2={}\\:1\\:2\r\n", host.trim());
+    fs::write(dir.path().join("é"), members).expect("writes");
+    let plain = format!("dynamicConfigFile={path}/\\u00e9\n");
+    forms::assert_read_as(&plain, "2\n", |cfg| chosen_id(dir.path(), cfg));
+    let continued = format!("a=1\rzookeeper.dynamicConfigFile : {path}/\\\n  ");
+    let cfg = [continued.as_bytes(), b"\xe9\rb=\\\ndynamicConfigFile=c"].concat();
+    assert_eq!(chosen_id(dir.path(), &cfg).as_deref(), Ok("2\n"));
+    let script = format!("JVMFLAGS=-Dzookeeper.dynamicConfigFile={path}/é");
+    fs::write(dir.path().join("java.env"), script).expect("writes");
+    assert_eq!(chosen_id(dir.path(), b"").as_deref(), Ok("2\n"));
+}
+
+#[test]
+fn a_directory_outside_ascii_is_escaped_unless_that_would_hide_data() {
+    let dir = temp_dir();
+    let start = || {
+        entrypoint(dir.path())
+            .args(["gamekeeper", "--unknown"])
+            .env("ZOO_DATA_DIR", dir.path().join("é"))
+            .env("ZOO_CFG_EXTRA", "superUser=東😀")
+            .output()
+            .expect("runs")
+    };
+    let cfg = dir.path().join("zoo.cfg");
+    start();
+    let lines = fs::read_to_string(&cfg).expect("is written");
+    assert!(lines.contains("/\\u00e9\n"), "{lines}");
+    assert!(lines.contains("=\\u6771\\ud83d\\ude00\n"), "{lines}");
+    fs::remove_file(&cfg).expect("deletes");
+    fs::create_dir_all(dir.path().join("Ã©/gamekeeper/log")).expect("makes a directory");
+    let error = String::from_utf8(start().stderr).expect("is UTF-8");
+    assert!(error.contains("/Ã© contains data"), "{error}");
+    assert!(!cfg.exists());
+}
+
+/// Writes a script in place of `zkcli`, which prints its configuration and its other arguments.
+fn install_fake_shell(dir: &Path) {
+    let fake = dir.join("zkcli");
+    fs::write(&fake, "#!/bin/sh\ncat \"$2\"; shift 2; echo \"$@\"").expect("writes");
+    fs::set_permissions(&fake, fs::Permissions::from_mode(0o755)).expect("sets the mode");
+}
+
+#[test]
+fn the_shell_gets_the_flags_of_a_script_in_each_form() {
+    let dir = temp_dir();
+    install_fake_shell(dir.path());
+    fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("sets the mode");
+    let script = "A=-Da=é\nif true; then\n CLIENT_JVMFLAGS=$A\nfi\n";
+    forms::assert_read_as(script, "a=\\u00e9\n\n", |bytes| {
+        let path = dir.path().join("java.env");
+        fs::write(&path, bytes).expect("writes");
+        fs::set_permissions(path, fs::Permissions::from_mode(0o644)).expect("sets the mode");
+        let output = entrypoint(dir.path())
+            .arg("zkCli.sh")
+            .env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()))
+            .output()
+            .expect("runs");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into());
+        if output.status.success() {
+            Ok(out)
+        } else {
+            Err(err)
+        }
+    });
+}
+
 #[test]
 fn the_shell_keeps_its_jvm_flags_beside_a_configuration_file() {
     let dir = temp_dir();
     let file = format!("{}/client.properties", dir.path().display());
     fs::write(&file, "from=file\n").expect("writes");
-    let fake = dir.path().join("zkcli");
-    fs::write(&fake, "#!/bin/sh\ncat \"$2\"; shift 2; echo \"$@\"").expect("writes");
-    fs::set_permissions(&fake, fs::Permissions::from_mode(0o755)).expect("sets the mode");
+    install_fake_shell(dir.path());
     let shell = |arguments: &[&str]| {
         let output = entrypoint(dir.path())
             .arg("zkCli.sh")

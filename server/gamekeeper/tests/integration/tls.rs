@@ -203,7 +203,7 @@ fn status_uses_tls_when_it_is_given_credentials() {
         (stores, client)
     });
     let lines = [1, 2].map(|id| format!("server.{id}={}:1;;{}\n", free_addr(), free_addr()));
-    let lines = format!("{}{own}clientPort=\nclientPortAddress=", lines.concat());
+    let lines = format!("{}{own}clientPort=0\nclientPortAddress=", lines.concat());
     let sites = [1, 2].map(|id| Site::member(id, &lines));
     let mut servers = sites.each_ref().map(Site::spawn);
     for server in &mut servers {
