@@ -21,6 +21,7 @@ NIGHTS = DIRECTORY / "nights"
 KNOWN = Path("ci/known-failures.txt")
 FIXED = Path("ci/fixed-failures.txt")
 ENTRY_FILE = "entry.json"
+LIST_BYTES_MAX = 1 << 20
 
 
 @dataclass
@@ -77,7 +78,18 @@ class Entry:
 
 def read_list(path):
     """Returns the lines of a list that are not comments. A missing list is empty."""
-    lines = path.read_text(errors="replace").splitlines() if path.exists() else []
+    if not path.exists():
+        return []
+    with path.open("rb") as file:
+        content = file.read(LIST_BYTES_MAX + 1)
+    if len(content) > LIST_BYTES_MAX:
+        raise OSError(f"{path} is larger than the limit of {LIST_BYTES_MAX >> 20} MiB")
+    try:
+        if b"\0" in content:
+            raise ValueError("it has a NUL character, as in UTF-16")
+        lines = content.decode("utf-8-sig").splitlines()
+    except ValueError as error:
+        raise OSError(f"{path} must be in UTF-8: {error}") from error
     return [line for line in map(str.strip, lines) if line and not line.startswith("#")]
 
 

@@ -137,6 +137,12 @@ class NightlyTest(unittest.TestCase):
         self.assertRegex(
             self.expect([], outcomes={7: INVALID}), f"(?s)## Known failures.*{command}.*Last seen.*--seed 7 "
         )
+        known = self.root / "ci/known-failures.txt"
+        saved = f"\ufeff{known.read_text()} \t\r\n"
+        known.write_text(saved, "utf-16-le")
+        self.assertIn("UTF-16", self.start("report").stderr)
+        known.write_text(saved, "utf-8")
+        self.expect([], "report")
         self.write("ci/known-failures.txt", "")
         self.expect([ONE_FAILURE], "report")
         self.follow_advice(page, "fixed")

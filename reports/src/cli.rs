@@ -10,7 +10,6 @@ use crate::system::Interpreter;
 use crate::{at, ci, html, output, sweep_page, timeline};
 use anyhow::bail;
 use clap::Args;
-use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -208,7 +207,7 @@ impl MergeArguments {
 
 /// Reads one signature per line, with `#` starting a comment line. A missing file is an empty list.
 fn read_known_failures(path: &Path) -> Result<Vec<String>, Error> {
-    let text = match fs::read_to_string(path) {
+    let text = match gamekeeper_text::read(path, gamekeeper_text::SETTINGS_BYTES_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(Error::file(path, format!("{error}; expected a text file"))),

@@ -2,7 +2,7 @@
 
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
-use gamekeeper_testing::size;
+use gamekeeper_testing::{forms, size};
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -185,9 +185,28 @@ fn invalid_scenarios_are_exit_code_2_and_one_line() {
 }
 
 #[test]
+fn scenario_is_read_in_each_form_up_to_a_limit() {
+    let temp = TempDir::new().unwrap();
+    let text = "plan = []\n[cluster]\nvoters = 1\nnonsense = 1\n";
+    let read = |bytes: &[u8]| {
+        let path = write_in(&temp, "scenario.toml", bytes);
+        let error = String::from_utf8(sim(&["--scenario", &path]).stderr).unwrap();
+        if error.contains("nonsense") {
+            Ok(error)
+        } else {
+            Err(error)
+        }
+    };
+    let plain = read(text.as_bytes()).unwrap();
+    assert!(plain.contains("line 4"), "{plain}");
+    forms::assert_read_as(text, &plain, read);
+    fails_with(&["--scenario", "/dev/zero"], "limit of 4 MiB");
+}
+
+#[test]
 fn binary_file_is_not_a_scenario() {
     let temp = TempDir::new().unwrap();
-    let path = write_in(&temp, "bytes", [0xff, 0xfe, 0x00, 0x80]);
+    let path = write_in(&temp, "bytes", [0xff, 0x00, 0x80]);
     fails_with(&["--scenario", &path], "TOML file");
 }
 

@@ -96,3 +96,22 @@ fn merge_fails_unless_it_is_complete_and_its_failures_are_known() {
     expect(&fails, BUG, 0, "known      1 x P5");
     expect(&valid, BUG, 0, "remove it from the list");
 }
+
+#[test]
+fn known_failures_are_read_in_each_form() {
+    let runner = Runner::new();
+    results(&runner.0.path().join("results"), &[false, true]);
+    gamekeeper_testing::forms::assert_read_as(&format!("{BUG}\n"), "accepted", |listed| {
+        fs::write(runner.0.path().join("known"), listed).unwrap();
+        let done = Command::new(env!("CARGO_BIN_EXE_sim"))
+            .args(["merge", "results", "--known", "known"])
+            .current_dir(&runner.0)
+            .output()
+            .unwrap();
+        if done.status.success() {
+            Ok("accepted".into())
+        } else {
+            Err(String::from_utf8_lossy(&done.stderr).into())
+        }
+    });
+}

@@ -656,7 +656,8 @@ fn run<S: System>(system: &S, args: &RunArgs, inspection: &S::Inspection) -> any
         }
         out!("{}", run.outcome.print(&replay, build_info::commit()));
         if code == 0
-            && let Some(text) = file.and_then(|path| fs::read_to_string(path).ok())
+            && let Some(text) =
+                file.and_then(|path| gamekeeper_text::read(path, SCENARIO_BYTES_MAX).ok())
             && let Some(origin) = shrink::origin_in(&text).map(Path::new)
         {
             let dir = if origin.exists() {
@@ -1194,12 +1195,7 @@ fn read_scenario(system: &impl System, path: &Path) -> anyhow::Result<ScenarioFi
     let read = || {
         let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
         let with_hint = |error| anyhow!("{error}; {hint}");
-        let bytes = fs::metadata(path).map_err(with_hint)?.len();
-        ensure!(
-            bytes <= SCENARIO_BYTES_MAX,
-            "larger than {SCENARIO_BYTES_MAX} bytes; {hint}"
-        );
-        let text = fs::read_to_string(path).map_err(with_hint)?;
+        let text = gamekeeper_text::read(path, SCENARIO_BYTES_MAX).map_err(with_hint)?;
         let file = ScenarioFile::parse(&text)?;
         // An empty file is more likely truncated than intended.
         ensure!(
