@@ -24,13 +24,13 @@
 mod apply;
 mod candidates;
 mod causes;
-mod changes;
+pub(crate) mod changes;
 mod end_state;
 mod expiry;
 mod feedback;
 mod identities;
 mod known_bugs;
-mod observations;
+pub(crate) mod observations;
 mod options;
 pub(crate) mod prepared_history;
 mod rejections;
@@ -171,11 +171,10 @@ fn check_closed_world(
         // the more informative violation, so they take precedence.
         rejected?;
     }
-    // `--log` reads only Apache ZooKeeper's logs.
-    let advice = if replay.prepared.is_gamekeeper() {
+    let advice = if history.has_complete_log() {
         ""
     } else {
-        "; pass the transaction logs of all servers with `--log`"
+        "; pass the data directories of all servers with `--log`"
     };
     let unknown = |reason: &str| Verdict::Unknown(format!("{reason}{advice}"));
     match found {

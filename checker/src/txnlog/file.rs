@@ -12,7 +12,7 @@
 //!
 //! In ZooKeeper: `FileTxnLog`.
 
-use crate::history::{Path, Txn, TxnKind};
+use crate::history::{CloseBatch, Path, Txn, TxnKind};
 use std::io::{self, Read};
 
 const MAGIC: &[u8; 4] = b"ZKLG";
@@ -37,6 +37,8 @@ pub enum LogError {
     Io(#[from] io::Error),
     #[error("is not a ZooKeeper transaction log: it does not begin with \"ZKLG\" and version 2")]
     UnknownFormat,
+    #[error("is not a Gamekeeper log segment: it does not begin with \"GKLOG1\" and version 1")]
+    UnknownSegmentFormat,
     #[error("the record at byte {offset} {reason}")]
     Corrupt {
         /// Position in the file.
@@ -89,7 +91,7 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
     }
 }
 
-fn txn_of(payload: &[u8]) -> Option<Txn> {
+pub(super) fn txn_of(payload: &[u8]) -> Option<Txn> {
     let mut fields = Fields(payload.get(..PAYLOAD_HEADER)?);
     let session = fields.long()?;
     let xid = fields.int()?;
@@ -102,6 +104,14 @@ fn txn_of(payload: &[u8]) -> Option<Txn> {
         session,
         xid,
         kind: match kind {
+            // Gamekeeper begins a close in batches with a session whose timeout is 0, and logs the
+            // batches as multis without a session.
+            CREATE_SESSION if body.int() == Some(0) => {
+                TxnKind::CloseBatch(CloseBatch { paths: Vec::new() })
+            }
+            MULTI if session == 0 => TxnKind::CloseBatch(CloseBatch {
+                paths: deleted_paths(&mut body)?,
+            }),
             CREATE_SESSION => TxnKind::Open,
             CLOSE_SESSION => TxnKind::Close,
             ERROR => TxnKind::Rejected,
@@ -115,20 +125,22 @@ fn txn_of(payload: &[u8]) -> Option<Txn> {
 /// True if a part of a multi is an error. In that case no part was applied, although followers log
 /// the preceding parts as if they had succeeded.
 fn has_failed(body: &mut Fields<'_>) -> Option<bool> {
-    let mut failed = false;
-    for _ in 0..body.int()? {
-        failed |= body.int()? == ERROR;
-        let length = body.int()?;
-        body.bytes(usize::try_from(length).unwrap_or(0))?;
-    }
-    Some(failed)
+    Some(body.parts()?.iter().any(|(kind, _)| *kind == ERROR))
+}
+
+/// Returns the paths of a multi that only deletes.
+fn deleted_paths(body: &mut Fields<'_>) -> Option<Vec<Path>> {
+    body.parts()?
+        .iter_mut()
+        .map(|(_, part)| part.text())
+        .collect()
 }
 
 /// Reads Jute fields. Each method returns None at the end of the input.
-struct Fields<'b>(&'b [u8]);
+pub(super) struct Fields<'b>(pub &'b [u8]);
 
 impl<'b> Fields<'b> {
-    fn bytes(&mut self, length: usize) -> Option<&'b [u8]> {
+    pub fn bytes(&mut self, length: usize) -> Option<&'b [u8]> {
         let (taken, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         Some(taken)
@@ -142,6 +154,17 @@ impl<'b> Fields<'b> {
     fn long(&mut self) -> Option<i64> {
         let bytes = self.bytes(8)?.try_into().ok()?;
         Some(i64::from_be_bytes(bytes))
+    }
+
+    /// Reads the type and the body of each part of a multi.
+    fn parts(&mut self) -> Option<Vec<(i32, Fields<'b>)>> {
+        (0..self.int()?)
+            .map(|_| {
+                let kind = self.int()?;
+                let length = usize::try_from(self.int()?).unwrap_or(0);
+                Some((kind, Fields(self.bytes(length)?)))
+            })
+            .collect()
     }
 
     fn text(&mut self) -> Option<Path> {

@@ -1,4 +1,5 @@
-//! Reads the transaction logs of ZooKeeper servers, which give the outcome of indeterminate writes.
+//! Reads the transaction logs of ZooKeeper and Gamekeeper servers, which give the outcome of
+//! indeterminate writes.
 //!
 //! One server's log rarely has all committed transactions: a server that was down for a long time
 //! receives a snapshot and logs only what follows it. A log may also contain transactions that were
@@ -14,13 +15,16 @@
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileTxnSnapLog`, `Learner`.
 
+mod batches;
 mod file;
+mod segment;
 
 use crate::history::{Body, History, SessionEvent, Txn};
 use crate::replay::{Options, check};
 use crate::verdict::Verdict;
 pub use file::{LogError, read_log};
 use rustc_hash::FxHashSet;
+pub use segment::{Segment, read_segment};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The transaction log and snapshots of one server.
@@ -39,6 +43,15 @@ impl Server {
             self.known.insert(txn.zxid);
             self.txns.insert(txn.zxid, txn);
         }
+    }
+
+    /// Adds a segment of Gamekeeper's log. Add segments in the order of their numbers.
+    pub fn segment(&mut self, segment: Segment) {
+        // A truncated transaction stays in its file, and would pass for a committed one.
+        self.txns.retain(|&zxid, _| zxid <= segment.base);
+        self.known.retain(|&zxid| zxid <= segment.base);
+        self.snapshot(segment.base);
+        self.log(segment.txns);
     }
 
     /// Adds a snapshot: the server held everything up to this zxid.
@@ -192,12 +205,14 @@ pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
         ..options.clone()
     };
     for (left, order) in (0..orders.len()).rev().zip(orders) {
-        history.txns = order
+        let mut txns: Vec<Txn> = order
             .txns
             .iter()
             .filter(|txn| txn.zxid > start)
             .cloned()
             .collect();
+        batches::attribute(&mut txns, history);
+        history.txns = txns;
         history.header.txns = is_complete.then_some(history.txns.len() as u64);
         if left > 0 && matches!(check(history, &quick), Verdict::Valid(_)) {
             return;

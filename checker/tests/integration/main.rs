@@ -9,6 +9,7 @@ mod clocks;
 mod evaluations;
 mod explain;
 mod format;
+mod gamekeeper_log;
 mod handwritten;
 mod log_file;
 mod lost_evidence;

@@ -298,7 +298,7 @@ fn listings_of_unacked_ephemerals_show_which_sessions_ended() {
 }
 
 #[test]
-fn logs_are_advised_only_for_apache_zookeeper() {
+fn logs_are_advised_for_both_servers() {
     let lines = [
         unacked(1, create_with("/q/e", true, false)),
         parent(8, 4, 0, 6),
@@ -306,9 +306,6 @@ fn logs_are_advised_only_for_apache_zookeeper() {
     for sync in [SyncGuarantee::Quorum, SyncGuarantee::Leader] {
         let verdict = check_verified(&history(Header { sync, ..start() }, &lines), &with_tries(0));
         assert_eq!(verdict.word(), "unknown");
-        assert_eq!(
-            verdict.to_string().contains("--log"),
-            sync == SyncGuarantee::Leader
-        );
+        assert!(verdict.to_string().contains("--log"), "{verdict}");
     }
 }

@@ -14,7 +14,7 @@ Examples:
   zstdcat soak.jsonl.zst | zkcheck -        check standard input
   zkcheck --json a.jsonl b.jsonl            print one JSON object per file, for scripts
   zkcheck --log data1 --log data2 --log data3 history.jsonl
-                                            use the transaction logs of the ZooKeeper servers
+                                            use the transaction logs of the servers
   zkcheck --open history.jsonl              allow for writes by unrecorded clients
   zkcheck --explain history.jsonl           explain a violation with a reduced history
   zkcheck --reduce small.jsonl history.jsonl

@@ -1,4 +1,4 @@
-//! `--log`: reads the transaction logs of ZooKeeper servers from their data directories.
+//! `--log`: reads the transaction logs of ZooKeeper or Gamekeeper servers from their data directories.
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
@@ -8,14 +8,14 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// The subdirectory that holds a server's files. All ZooKeeper versions so far use this name.
-const VERSION: &str = "version-2";
+/// The subdirectories that hold the files of Apache ZooKeeper and of Gamekeeper.
+const SUBDIRECTORIES: [&str; 2] = ["version-2", "gamekeeper"];
 
 #[derive(Args, Debug)]
 pub struct LogArguments {
-    /// Read the transaction logs in this ZooKeeper `dataDir` to determine the outcome of requests
-    /// without a response. Repeat the option for each server. Use `DIR,DIR` for a server with a
-    /// separate `dataLogDir`.
+    /// Read the transaction logs in this `dataDir` of ZooKeeper or Gamekeeper to determine the outcome
+    /// of requests without a response. Repeat the option for each server. Use `DIR,DIR` for a server
+    /// with a separate `dataLogDir`.
     #[arg(long = "log", value_name = "DIR")]
     servers: Vec<PathBuf>,
 }
@@ -27,12 +27,11 @@ impl LogArguments {
     /// # Errors
     /// A directory or file cannot be read. The message names it.
     pub fn orders(&self) -> anyhow::Result<Vec<Order>> {
-        let servers: anyhow::Result<Vec<Server>> = self
-            .servers
-            .iter()
-            .map(|directories| read(directories))
-            .collect();
-        let orders = txnlog::orders(&servers?);
+        let mut servers = Vec::new();
+        for directories in &self.servers {
+            servers.extend(read(directories)?);
+        }
+        let orders = txnlog::orders(&servers);
         if let Some(zxid) = txnlog::first_divergence(&orders) {
             print_error(&format!(
                 "zkcheck: the servers' logs contain {} different orders, from {zxid:#x} on: the ensemble lost transactions, or replicas differ (Apache ZooKeeper 3.8 has a known bug that causes this: ZOOKEEPER-4643)",
@@ -43,45 +42,63 @@ impl LogArguments {
     }
 }
 
-/// Reads the files of one server, from one directory or several separated by commas.
-fn read(directories: &Path) -> anyhow::Result<Server> {
-    let mut server = Server::default();
+/// Reads the files of one server, from one directory or several separated by commas. After a
+/// migration both products have a log there, and either can be the later one.
+fn read(directories: &Path) -> anyhow::Result<[Server; 2]> {
+    let mut apache = Server::default();
+    let mut gamekeeper = Server::default();
     let mut logs = Vec::new();
-    let mut snapshots = Vec::new();
+    for path in list_files(directories)? {
+        match zxid_of(&path) {
+            Some(("log", number)) => logs.push((number, path)),
+            Some(("snapshot", zxid)) => apache.snapshot(zxid),
+            Some(_) | None => {}
+        }
+    }
+    if logs.is_empty() {
+        bail!(
+            "{}: contains no `log.*` files; pass the dataDir of a server, or `DIR,DIR` with its dataLogDir",
+            directories.display()
+        );
+    }
+    logs.sort_unstable();
+    for (number, path) in &logs {
+        // The message of a `LogError` includes its source, which `context` would repeat.
+        let named = |error: &dyn std::fmt::Display| anyhow!("{}: {error}", path.display());
+        // Only Gamekeeper pads the number with zeros.
+        if path.ends_with(format!("log.{number:016x}")) && number.leading_zeros() >= 4 {
+            let bytes = fs::read(path).map_err(|error| named(&error))?;
+            gamekeeper.segment(txnlog::read_segment(&bytes).map_err(|error| named(&error))?);
+        } else if path.extension().is_none_or(|extension| extension != "tmp") {
+            let file = File::open(path).map_err(|error| named(&error))?;
+            apache.log(txnlog::read_log(BufReader::new(file)).map_err(|error| named(&error))?);
+        }
+    }
+    Ok([apache, gamekeeper])
+}
+
+fn list_files(directories: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let text = directories.to_string_lossy();
     let parts: Vec<&Path> = if directories.exists() {
         vec![directories]
     } else {
         text.split(',').map(Path::new).collect()
     };
-    for directory in parts {
-        let inner = directory.join(VERSION);
-        let directory = if inner.is_dir() { &inner } else { directory };
-        let named = || directory.display().to_string();
-        for entry in fs::read_dir(directory).with_context(named)? {
-            let path = entry.with_context(named)?.path();
-            match zxid_of(&path) {
-                Some(("log", zxid)) => logs.push((zxid, path)),
-                Some(("snapshot", zxid)) => snapshots.push(zxid),
-                Some(_) | None => {}
+    let mut files = Vec::new();
+    for part in parts {
+        let mut inner = SUBDIRECTORIES.map(|name| part.join(name)).to_vec();
+        inner.retain(|directory| directory.is_dir());
+        if inner.is_empty() {
+            inner.push(part.into());
+        }
+        for directory in inner {
+            let named = || directory.display().to_string();
+            for entry in fs::read_dir(&directory).with_context(named)? {
+                files.push(entry.with_context(named)?.path());
             }
         }
     }
-    if logs.is_empty() {
-        bail!(
-            "{text}: contains no `log.*` files; pass the dataDir of an Apache ZooKeeper server, or `DIR,DIR` \
-             with its dataLogDir. Gamekeeper's log format is not supported"
-        );
-    }
-    logs.sort_unstable();
-    for (_, path) in &logs {
-        // The message of a `LogError` includes its source, which `context` would repeat.
-        let named = |error: &dyn std::fmt::Display| anyhow!("{}: {error}", path.display());
-        let file = File::open(path).map_err(|error| named(&error))?;
-        server.log(txnlog::read_log(BufReader::new(file)).map_err(|error| named(&error))?);
-    }
-    snapshots.into_iter().for_each(|zxid| server.snapshot(zxid));
-    Ok(server)
+    Ok(files)
 }
 
 /// Parses the kind and zxid from a file name such as `log.100000001` or `snapshot.2f.gz`.
