@@ -342,7 +342,15 @@ impl<'c, 'h> Replay<'c, 'h> {
             .map_or(i64::MAX, |(&place, _)| place)
     }
 
-    fn apply_candidate(&mut self, number: CandidateIndex, place: i64) -> Result<(), Option<Diff>> {
+    /// Applies a candidate at `place`.
+    ///
+    /// # Errors
+    /// Why it fails; None if its session has ended.
+    pub fn apply_candidate(
+        &mut self,
+        number: CandidateIndex,
+        place: i64,
+    ) -> Result<(), Option<Diff>> {
         let candidate = &self.candidates.list[number as usize];
         let session = candidate.session;
         let request = candidate.request;
@@ -423,6 +431,21 @@ impl<'c, 'h> Replay<'c, 'h> {
         if !self.assigned.contains_key(&zxid) {
             return Err(Mismatch::NothingPlaced);
         }
+        self.compare_observations(unattributed)
+    }
+
+    /// True if a client saw a change at `zxid` that no completed request made.
+    pub fn is_unattributed(&self, zxid: i64) -> bool {
+        self.unattributed
+            .binary_search_by_key(&zxid, |(zxid, _)| *zxid)
+            .is_ok()
+    }
+
+    /// Compares the last write with what clients saw of an unattributed change.
+    ///
+    /// # Errors
+    /// The first mismatch.
+    pub fn compare_observations(&self, unattributed: usize) -> Result<(), Mismatch> {
         for (index, observation) in self.unattributed[unattributed].1.iter().enumerate() {
             let node = self.tree.node(observation.path);
             let right = self.tree.fired().iter().any(|(event, path)| {

@@ -21,6 +21,7 @@ mod open;
 mod open_watches;
 mod other_orders;
 mod other_reads;
+mod outage;
 mod persistent_watches;
 mod properties;
 mod recorded_client;

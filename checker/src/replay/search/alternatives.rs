@@ -4,7 +4,7 @@
 use super::free_zxids::Window;
 use super::needed_changes::{needed_changes, number_of};
 use super::{Conflict, Search};
-use crate::history::{EventType, Op, Value};
+use crate::history::{ErrorCode, EventType, Op, Value};
 use crate::model::{Diff, NO_PATH};
 use crate::replay::apply::{ItemKind, Mismatch};
 use crate::replay::candidates::CandidateIndex;
@@ -13,6 +13,13 @@ use crate::replay::changes::{Change, causes, creates_ephemeral, may_create_name}
 use crate::replay::observations::Observation;
 use crate::replay::requirements::{Influences, Requirement};
 use std::cmp::Reverse;
+
+/// A candidate that could explain a mismatch by taking effect after the zxid `floor`.
+#[derive(Clone, Copy)]
+struct Provider {
+    number: CandidateIndex,
+    floor: i64,
+}
 
 impl Search<'_, '_, '_> {
     /// Returns the pairs of a candidate and a zxid that could explain a mismatch at zxid `place`,
@@ -35,19 +42,25 @@ impl Search<'_, '_, '_> {
             }
             (_, _) => place,
         };
-        for number in self.candidates_for(item, why) {
-            self.places(number, bound, &mut alternatives, &mut blockers);
+        let mut rivals = Vec::new();
+        for Provider { number, floor } in self.candidates_for(place, item, why) {
+            self.places(number, floor, bound, &mut alternatives, &mut blockers);
+            rivals.push(number);
         }
-        // Writes mostly take effect soon after they were sent, and those sent together take effect
-        // together, so the zxid nearest to `likely_zxid` is tried first.
-        alternatives.sort_by_cached_key(|&(number, zxid)| {
-            let far = self
-                .likely_zxid(number)
-                .map_or(0, |likely| (zxid - likely).abs());
-            // Among equally good candidates, prefer the one sent first, so that later ones find a
-            // free zxid.
-            (Reverse(far), zxid, Reverse(number))
-        });
+        if self.attempt.is_guided {
+            alternatives.sort_unstable();
+        } else {
+            // Writes mostly take effect soon after they were sent, and those sent together take effect
+            // together, so the zxid nearest to `likely_zxid` is tried first.
+            alternatives.sort_by_cached_key(|&(number, zxid)| {
+                let far = self
+                    .likely_zxid(number)
+                    .map_or(0, |likely| (zxid - likely).abs());
+                // Among equally good candidates, prefer the one sent first, so that later ones find a
+                // free zxid.
+                (Reverse(far), zxid, Reverse(number))
+            });
+        }
         alternatives.dedup();
         if let (ItemKind::Unattributed(unattributed), Mismatch::NothingPlaced) = (item, why) {
             let begin = alternatives.len();
@@ -69,15 +82,19 @@ impl Search<'_, '_, '_> {
             alternatives[begin..]
                 .sort_by_cached_key(|&(number, _)| !self.leaves_too_few_zxids(number, place));
         }
+        if self.attempt.is_guided {
+            self.select_by_trial(&mut alternatives, &rivals, (place, item), why);
+        }
         conflict.holders.append(&mut blockers);
         alternatives
     }
 
-    /// Adds to `found` the possible zxids below `bound` for one candidate, and to `blockers` the
-    /// assigned candidates that rule out other zxids.
+    /// Adds to `found` the possible zxids between `floor` and `bound` for one candidate, and to
+    /// `blockers` the assigned candidates that rule out other zxids.
     fn places(
         &mut self,
         number: CandidateIndex,
+        floor: i64,
         bound: i64,
         found: &mut Vec<(CandidateIndex, i64)>,
         blockers: &mut Vec<CandidateIndex>,
@@ -89,8 +106,16 @@ impl Search<'_, '_, '_> {
             }
             return;
         }
-        let low = candidate.low;
         let high = candidate.high.min(bound);
+        if high.saturating_sub(candidate.low) <= 1 {
+            return;
+        }
+        let low = candidate.low.max(floor);
+        self.attempt.pruned |= low > candidate.low;
+        if high - 1 <= low || self.is_pinned(number) {
+            self.attempt.pruned = true;
+            return;
+        }
         let (after, before) = self.among_siblings(number);
         if after > low || before < high {
             blockers.extend(self.placed_siblings(number));
@@ -114,13 +139,30 @@ impl Search<'_, '_, '_> {
         {
             found.push((number, likely));
         }
+        if self.attempt.is_guided {
+            let first = self
+                .free_zxids
+                .nth_free(window.low, &self.replay.assigned, 1);
+            for zxid in self.restarts.saved_zxid(number).into_iter().chain([first]) {
+                if self
+                    .free_zxids
+                    .is_free(zxid, &window, &self.replay.assigned)
+                {
+                    found.push((number, zxid));
+                }
+            }
+        }
         let visit = |zxid| match zxid {
             Ok(free) => found.push((number, free)),
             Err(holder) => blockers.push(holder),
         };
         let truncated = self.free_zxids.visit(&window, &self.replay.assigned, visit);
         self.attempt.pruned |= truncated;
-        self.add_competitors(number, bound, blockers);
+        if self.attempt.is_guided {
+            self.attempt.pruned = true;
+        } else {
+            self.add_competitors(number, bound, blockers);
+        }
     }
 
     /// Finds the zxids at which clients saw a change that this candidate could have made, and adds
@@ -152,24 +194,46 @@ impl Search<'_, '_, '_> {
 
     /// Returns the candidates that could explain a mismatch. In any explanation, at least one of
     /// them takes effect before the mismatch.
-    fn candidates_for(&self, item: ItemKind, why: &Mismatch) -> Vec<CandidateIndex> {
-        let mut found = match (why, item) {
+    fn candidates_for(&self, place: i64, item: ItemKind, why: &Mismatch) -> Vec<Provider> {
+        let providers_of = |change, reach| {
+            let mut numbers = Vec::new();
+            self.replay.providers(change, reach, &mut numbers);
+            let floor = self.floor(change, place);
+            numbers
+                .into_iter()
+                .map(move |number| Provider { number, floor })
+        };
+        let mut found = Vec::new();
+        match (why, item) {
             (Mismatch::NothingPlaced, ItemKind::Unattributed(unattributed)) => {
-                self.ephemeral_creators(unattributed as usize)
+                for change in self.counted_changes(unattributed as usize) {
+                    found.extend(providers_of(change, Reach::Now));
+                }
+                let is_ephemeral = |provider: &Provider| {
+                    self.replay
+                        .candidate_op(provider.number)
+                        .is_some_and(creates_ephemeral)
+                };
+                for change in self.creates_before_end(unattributed as usize) {
+                    found.extend(providers_of(change, Reach::Ever).filter(is_ephemeral));
+                }
             }
             (&Mismatch::Unmet(index), _) => {
-                self.candidates_to_meet(&self.replay.objections[index as usize].required)
+                let numbers =
+                    self.candidates_to_meet(&self.replay.objections[index as usize].required);
+                let floor = i64::MIN;
+                found.extend(numbers.into_iter().map(|number| Provider { number, floor }));
             }
             (_, _) => {
-                let mut found = Vec::new();
                 for change in self.changes_for(item, why) {
-                    self.replay.providers(change, Reach::Now, &mut found);
+                    found.extend(providers_of(change, Reach::Now));
                 }
-                found
             }
-        };
-        found.sort_unstable_by_key(|&number| (self.replay.candidate(number).low, number));
-        found.dedup();
+        }
+        found.sort_unstable_by_key(|&Provider { number, floor }| {
+            (self.replay.candidate(number).low, number, floor)
+        });
+        found.dedup_by_key(|provider| provider.number);
         found
     }
 
@@ -197,8 +261,12 @@ impl Search<'_, '_, '_> {
             (Mismatch::Differs(diff) | Mismatch::Misplaced(_, Some(diff)), _) => diff,
             (Mismatch::OtherChange(index), ItemKind::Unattributed(unattributed)) => {
                 // A sequential node gets a different name if an earlier sibling is missing.
-                let observation = self.replay.unattributed[unattributed as usize].1[*index];
-                let is_create = observation.events.contains(&EventType::NodeCreated);
+                let (zxid, observations) = &self.replay.unattributed[unattributed as usize];
+                let observation = observations[*index];
+                let name = self.replay.tree.paths.name(observation.path);
+                let op = self.replay.candidate_op(self.replay.assigned[zxid]);
+                let is_create = observation.events.contains(&EventType::NodeCreated)
+                    && op.is_some_and(|op| may_create_name(op, name));
                 let parent = self.replay.tree.paths.parent(observation.path);
                 return is_create
                     .then_some(Change::ChildCreated(parent))
@@ -209,6 +277,19 @@ impl Search<'_, '_, '_> {
             | (Mismatch::NothingPlaced | Mismatch::OtherChange(_), _) => return Vec::new(),
         };
         let mut changes = needed_changes(diff, &self.replay.tree.paths);
+        // Versions only grow, so another set does not help a write that expects an older one.
+        if let Mismatch::Misplaced(number, _) = *why
+            && let Diff::Outcome {
+                expected: Some(ErrorCode::BAD_VERSION),
+                path,
+                ..
+            } = *diff
+            && let Some(Op::Set { version, .. } | Op::Delete { version, .. }) =
+                self.replay.candidate_op(number)
+            && (0..self.replay.tree.node(path).version).contains(version)
+        {
+            changes = vec![Change::Deleted(path)];
+        }
         // The model's pzxid comes from a close that deleted an ephemeral child. If that child had
         // been deleted earlier, the close would not have changed the pzxid.
         if let Diff::Stat {
@@ -270,21 +351,17 @@ impl Search<'_, '_, '_> {
         found
     }
 
-    /// Returns the candidates that create ephemeral nodes. Such a node may have to be created
-    /// before a session end can explain a change that clients saw.
-    fn ephemeral_creators(&self, unattributed: usize) -> Vec<CandidateIndex> {
-        let mut found = Vec::new();
-        for observation in &self.replay.unattributed[unattributed].1 {
-            let needed = match observation.events[0] {
-                EventType::NodeChildrenChanged => Change::ChildCreated(observation.path),
-                EventType::NodeDeleted => Change::Created(observation.path),
-                EventType::NodeCreated | EventType::NodeDataChanged => continue,
-            };
-            self.replay.providers(needed, Reach::Ever, &mut found);
-        }
-        let op = |number| self.replay.candidate_op(number);
-        found.retain(|&number| op(number).is_some_and(creates_ephemeral));
-        found
+    /// Returns the creates that may be needed before a session end can explain a change that clients
+    /// saw.
+    fn creates_before_end(&self, unattributed: usize) -> impl Iterator<Item = Change> {
+        self.replay.unattributed[unattributed]
+            .1
+            .iter()
+            .filter_map(|observation| match observation.events[0] {
+                EventType::NodeChildrenChanged => Some(Change::ChildCreated(observation.path)),
+                EventType::NodeDeleted => Some(Change::Created(observation.path)),
+                EventType::NodeCreated | EventType::NodeDataChanged => None,
+            })
     }
 
     /// Returns the exclusive bounds that the assigned candidates of the same session put on a

@@ -14,9 +14,6 @@ use crate::replay::candidates::{CandidateIndex, Placements};
 use crate::replay::prepared_history::Role;
 use std::collections::BTreeMap;
 
-/// Maximum number of zxids to consider beyond the last zxid seen in an epoch.
-const TAIL_MAX: i64 = 64;
-
 /// Maximum number of zxids to try for each indeterminate write at one mismatch.
 const PLACES_MAX: usize = 512;
 
@@ -65,7 +62,7 @@ impl FreeZxids {
         FreeZxids {
             taken,
             epochs,
-            tail: TAIL_MAX.min(replay.candidates.list.len() as i64),
+            tail: replay.candidates.list.len() as i64,
         }
     }
 

@@ -13,14 +13,19 @@
 //! | `alternatives` | lists what could explain a mismatch, the likeliest first |
 //! | `needed_changes` | the changes that could explain a difference, and what it depends on |
 //! | `free_zxids`, `likely_zxid` | the zxids that a candidate can have |
+//! | `guide`, `sightings` | in the first attempts, guesses from what clients saw before and after a mismatch |
+//! | `restarts` | lets those attempts guess again where they are stuck |
 //! | `index`, `session_ends` | lookup tables and zxid bounds that are computed once per history |
 
 mod alternatives;
 mod free_zxids;
+mod guide;
 mod index;
 mod likely_zxid;
 mod needed_changes;
+mod restarts;
 mod session_ends;
+mod sightings;
 
 use super::apply::{ItemKind, Mismatch, Replay};
 use super::candidates::{CandidateIndex, Placements};
@@ -31,8 +36,10 @@ use super::violated_property;
 use crate::model::{Diff, PathId};
 use crate::verdict::{Verdict, Violation};
 use free_zxids::FreeZxids;
+use guide::Guide;
 use index::SearchIndex;
 use needed_changes::{aspects, depends_on, diff_depends_on};
+use restarts::Restarts;
 
 /// A mismatch and the alternatives that could explain it.
 struct Decision {
@@ -46,6 +53,8 @@ struct Decision {
     conflict: Conflict,
     /// The item with the mismatch.
     at: usize,
+    /// The zxid of the mismatch.
+    place: i64,
     /// The length of the chain of earlier decisions that caused this mismatch.
     depth: u32,
     /// Whether some alternatives were pruned, in which case failure here proves nothing.
@@ -54,8 +63,11 @@ struct Decision {
 
 /// The causes of a failure. An earlier decision is worth revisiting only if it changed one of these
 /// aspects or assigned one of these candidates.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Conflict {
+    /// The lowest and the highest zxid of the mismatches.
+    first: i64,
+    last: i64,
     /// The sorted aspects of the state that the mismatches depend on.
     relevant: Vec<Aspect>,
     /// The assigned candidates that block a zxid which another candidate needs, sorted. A candidate
@@ -66,6 +78,8 @@ struct Conflict {
 
 impl Conflict {
     fn join(&mut self, other: Conflict) {
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
         self.relevant.extend(other.relevant);
         self.holders.extend(other.holders);
         self.sort();
@@ -89,25 +103,42 @@ impl Decision {
     }
 }
 
-/// The limits of each successive [`Attempt`] of the search: the maximum [`Decision::depth`] and the
-/// maximum number of zxids to try. Small limits come first, because a search that begins with a
+/// The limits of an [`Attempt`].
+#[derive(Clone, Copy)]
+enum Level {
+    /// A guided attempt, with this many restarts without progress for each 100 candidates.
+    Guided(u32),
+    /// An attempt that can try every order, with the maximum [`Decision::depth`] and the maximum
+    /// number of zxids to try.
+    Complete(u32, u64),
+}
+
+/// The successive attempts of the search. Small limits come first, because a search that begins with a
 /// wrong zxid seldom recovers.
-const LEVELS: [(u32, u64); 14] = [
-    (0, 1_000),
-    (1, 1_000),
-    (2, 1_000),
-    (5, 1_000),
-    (0, 10_000),
-    (1, 10_000),
-    (2, 10_000),
-    (5, 10_000),
-    (0, 100_000),
-    (1, 100_000),
-    (2, 100_000),
-    (5, 100_000),
-    (5, u64::MAX),
-    (u32::MAX, u64::MAX),
+const LEVELS: [Level; 16] = [
+    Level::Guided(10),
+    Level::Complete(0, 1_000),
+    Level::Complete(1, 1_000),
+    Level::Complete(2, 1_000),
+    Level::Complete(5, 1_000),
+    Level::Guided(200),
+    Level::Complete(0, 10_000),
+    Level::Complete(1, 10_000),
+    Level::Complete(2, 10_000),
+    Level::Complete(5, 10_000),
+    Level::Complete(0, 100_000),
+    Level::Complete(1, 100_000),
+    Level::Complete(2, 100_000),
+    Level::Complete(5, 100_000),
+    Level::Complete(5, u64::MAX),
+    Level::Complete(u32::MAX, u64::MAX),
 ];
+
+/// The maximum [`Decision::depth`] of a guided attempt.
+const GUIDED_DEPTH_MAX: u32 = 4;
+
+/// The maximum number of zxids that a guided attempt tries.
+const GUIDED_TRIES_MAX: u64 = 100_000;
 
 /// The result of an [`Attempt`] that reached its limits without a verdict.
 const INCONCLUSIVE: Verdict = Verdict::Unknown(String::new());
@@ -120,9 +151,13 @@ const TRY_STEPS: u64 = 50;
 struct Attempt {
     /// The decisions, in the order made.
     decisions: Vec<Decision>,
+    is_guided: bool,
+    restarts_max: u32,
     /// Limit for [`Decision::depth`].
     depth_max: u32,
     tries_max: u64,
+    /// The lowest zxid to which trials have rewound the tree at the current mismatch.
+    rewound_to: i64,
     /// Items replayed.
     steps: u64,
     tries: u64,
@@ -139,6 +174,8 @@ struct Search<'r, 'c, 'h> {
     free_zxids: FreeZxids,
     /// Built at the first mismatch.
     index: Option<SearchIndex>,
+    guide: Option<Guide<'h>>,
+    restarts: Restarts,
     /// The search stops after this many steps.
     steps_max: u64,
     attempt: Attempt,
@@ -160,6 +197,8 @@ pub fn find_order(
         free_zxids: FreeZxids::of(replay),
         replay,
         index: None,
+        guide: None,
+        restarts: Restarts::default(),
         steps_max,
         attempt: Attempt::default(),
         steps: 0,
@@ -172,8 +211,19 @@ pub fn find_order(
 impl Search<'_, '_, '_> {
     /// Runs the search repeatedly, with the increasing limits of [`LEVELS`].
     fn run(&mut self) -> Result<(), Verdict> {
-        for (depth_max, tries_max) in LEVELS {
+        let candidates = self.replay.candidates.list.len() as u32;
+        for level in LEVELS {
+            let (depth_max, tries_max, restarts_max) = match level {
+                Level::Guided(restarts) => (
+                    GUIDED_DEPTH_MAX,
+                    GUIDED_TRIES_MAX,
+                    restarts.saturating_mul(candidates) / 100,
+                ),
+                Level::Complete(depth_max, tries_max) => (depth_max, tries_max, 0),
+            };
             self.attempt = Attempt {
+                is_guided: matches!(level, Level::Guided(_)),
+                restarts_max,
                 depth_max,
                 tries_max: tries_max.min(self.replay.options.tries_max),
                 ..Attempt::default()
@@ -185,7 +235,14 @@ impl Search<'_, '_, '_> {
                 {
                     break;
                 }
-                Err(Verdict::Unknown(_)) => self.replay.reset(),
+                Err(Verdict::Unknown(_)) => {
+                    if self.attempt.is_guided {
+                        for decision in &self.attempt.decisions {
+                            self.restarts.save(decision);
+                        }
+                    }
+                    self.replay.reset();
+                }
                 outcome => return outcome,
             }
         }
@@ -209,8 +266,12 @@ impl Search<'_, '_, '_> {
     /// decision. Returns the item to continue from.
     fn repair(&mut self, at: usize, place: i64, why: Mismatch) -> Result<usize, Verdict> {
         let (_, item) = self.replay.items[at];
+        if self.attempt.is_guided {
+            self.restarts.note_mismatch(at);
+        }
         if self.replay.uncertain && self.index.is_none() {
             self.index = Some(SearchIndex::of(self.replay));
+            self.guide = Some(self.build_guide());
         }
         if let (ItemKind::Transaction(_), Mismatch::Differs(Diff::Outcome { expected: None, .. })) =
             (item, &why)
@@ -218,11 +279,13 @@ impl Search<'_, '_, '_> {
             // Undo the write itself before looking for alternatives.
             self.replay.tree.rewind(place);
         }
-        let mut conflict = self.conflict(item, &why);
+        let mut conflict = self.conflict(place, item, &why);
         // If the previous decision caused this mismatch, the new decision is one level deeper.
         let depth = self.attempt.decisions.last().map_or(0, |last| {
             let deeper = matches!(why, Mismatch::Misplaced(..)) || at < last.at;
-            if deeper {
+            if self.attempt.is_guided && (at, place) == (last.at, last.place) {
+                last.depth
+            } else if deeper {
                 last.depth + 1
             } else if at == last.at {
                 last.depth
@@ -231,6 +294,7 @@ impl Search<'_, '_, '_> {
             }
         });
         self.attempt.pruned = false;
+        self.attempt.rewound_to = place;
         let mut rest = Vec::new();
         if depth <= self.attempt.depth_max {
             rest = self.alternatives(place, item, &why, &mut conflict);
@@ -238,6 +302,7 @@ impl Search<'_, '_, '_> {
             self.attempt.pruned = true;
         }
         if rest.is_empty()
+            && !(self.attempt.is_guided && self.attempt.pruned)
             && self
                 .attempt
                 .furthest
@@ -254,16 +319,20 @@ impl Search<'_, '_, '_> {
             changed: Vec::new(),
             conflict,
             at,
+            place,
             depth,
             pruned: self.attempt.pruned,
         });
-        self.advance(place)
+        self.advance(self.attempt.rewound_to)
     }
 
-    /// Tries the next alternative of the most recent decision that has any left.
-    fn advance(&mut self, place: i64) -> Result<usize, Verdict> {
-        let mut back_to = place;
+    /// Tries the next alternative of the most recent decision that has any left. The replay
+    /// continues at the zxid `back_to` or earlier.
+    fn advance(&mut self, mut back_to: i64) -> Result<usize, Verdict> {
         while let Some(last) = self.attempt.decisions.last_mut() {
+            if self.attempt.is_guided {
+                self.restarts.forget(last);
+            }
             let undone = last.current.take();
             last.current = last.rest.pop();
             let next = last.current;
@@ -281,6 +350,15 @@ impl Search<'_, '_, '_> {
                 return Ok(self.replay.go_back(back_to));
             }
             self.backtrack(&mut back_to);
+            let is_stuck = if self.attempt.decisions.is_empty() {
+                self.attempt.pruned
+            } else {
+                self.restarts.is_due()
+            };
+            if self.attempt.is_guided && is_stuck {
+                let lowest = self.restart().ok_or(INCONCLUSIVE)?;
+                return Ok(self.replay.go_back(back_to.min(lowest)));
+            }
         }
         match (self.attempt.pruned, self.attempt.furthest.take()) {
             (false, Some((at, violation))) => Err(Verdict::Invalid(
@@ -324,6 +402,9 @@ impl Search<'_, '_, '_> {
             return;
         };
         self.attempt.pruned = failed.pruned;
+        if self.attempt.is_guided {
+            self.restarts.note_failure(&failed.conflict);
+        }
         let further = |known: &(usize, Placements)| known.0 < failed.at;
         if self.attempt.exhausted.as_ref().is_none_or(further) {
             self.attempt.exhausted = Some((failed.at, self.replay.assigned.clone()));
@@ -333,15 +414,19 @@ impl Search<'_, '_, '_> {
 
     /// Undoes decisions, most recent first, until it reaches one that could resolve the conflict.
     fn jump_back(&mut self, conflict: Conflict, back_to: &mut i64) {
-        while let Some(last) = self.attempt.decisions.last_mut() {
+        while let Some(mut last) = self.attempt.decisions.pop() {
             if last.is_relevant_to(&conflict) {
-                last.pruned |= self.attempt.pruned;
-                last.conflict.join(conflict);
-                return;
+                if !self.is_confirmed(&last, &conflict) {
+                    last.pruned |= self.attempt.pruned;
+                    last.conflict.join(conflict);
+                    return self.attempt.decisions.push(last);
+                }
+                self.attempt.pruned = true;
             }
-            let undone = last.current.take();
-            *back_to = (*back_to).min(self.remove_placed(undone));
-            self.attempt.decisions.pop();
+            if self.attempt.is_guided {
+                self.restarts.save(&last);
+            }
+            *back_to = (*back_to).min(self.remove_placed(last.current));
         }
     }
 
@@ -382,7 +467,7 @@ impl Search<'_, '_, '_> {
 
     /// Returns what a mismatch depends on. A decision that affects none of this cannot resolve the
     /// mismatch.
-    fn conflict(&mut self, item: ItemKind, why: &Mismatch) -> Conflict {
+    fn conflict(&mut self, place: i64, item: ItemKind, why: &Mismatch) -> Conflict {
         let mut relevant = Vec::new();
         let mut holders = Vec::new();
         let prepared = self.replay.prepared;
@@ -440,7 +525,12 @@ impl Search<'_, '_, '_> {
                 unreachable!("this kind of item cannot have this mismatch")
             }
         }
-        Conflict { relevant, holders }
+        Conflict {
+            first: place,
+            last: place,
+            relevant,
+            holders,
+        }
     }
 
     /// Adds to `changed` the aspects that a candidate changes.
