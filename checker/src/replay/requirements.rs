@@ -13,9 +13,12 @@ use super::apply::Replay;
 use super::candidates::CandidateIndex;
 use super::causes::Reach;
 use super::changes::{Change, creates_ephemeral, creates_of};
+use super::observations::each_part;
+use super::prepared_history::Request;
 use crate::history::{EventType, Op};
 use crate::model::{Access, ClientIdentities, Event, PathId, READ, SessionIndex};
 use crate::verdict::Violation;
+use std::cell::LazyCell;
 
 /// A condition on the events of one type and path that the write at `zxid` causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,10 +125,15 @@ impl Replay<'_, '_> {
     fn influences_at(&self, required: &Requirement, zxid: i64) -> Influences {
         let session = self.session_ended_at(zxid);
         let creators = || session.map_or(Vec::new(), |session| self.creators(session, required));
-        let removers = || session.map_or(Vec::new(), |session| self.removers(session, required));
+        let removers =
+            || session.map_or(Vec::new(), |session| self.removers(session, required, zxid));
         let (mut helpful, mut harmful) = match required.condition {
             Condition::AtLeast(_) => (creators(), removers()),
-            Condition::AtMost { .. } => (removers(), creators()),
+            Condition::AtMost { .. } => {
+                let mut creators = creators();
+                creators.retain(|&number| !self.is_creation_seen(number, required, zxid));
+                (removers(), creators)
+            }
             Condition::Readable(_) => {
                 let mut writers = Vec::new();
                 for change in [Change::AclChanged, Change::Created] {
@@ -181,9 +189,14 @@ impl Replay<'_, '_> {
             .collect()
     }
 
-    /// Returns the candidates that may delete an ephemeral node of a session, and so cause the
-    /// required event before the session is closed.
-    fn removers(&self, session: SessionIndex, required: &Requirement) -> Vec<CandidateIndex> {
+    /// Returns the candidates that may delete an ephemeral node of a session in time, so that the end
+    /// of the session at `zxid` does not cause the required event.
+    fn removers(
+        &self,
+        session: SessionIndex,
+        required: &Requirement,
+        zxid: i64,
+    ) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
         for node in self.tree.ephemerals_ever(session) {
             let notified = match required.event {
@@ -191,19 +204,73 @@ impl Replay<'_, '_> {
                 EventType::NodeChildrenChanged => self.tree.paths.parent(node),
                 EventType::NodeCreated | EventType::NodeDataChanged => break,
             };
-            if notified == required.path {
-                found.extend(
-                    self.candidates
-                        .providing
-                        .get(&Change::Deleted(node))
-                        .into_iter()
-                        .flatten(),
-                );
-                found.push(self.candidates.end_of[session as usize]);
+            if notified != required.path {
+                continue;
             }
+            let owned = LazyCell::new(|| self.last_seen_owned(session, node, zxid));
+            let has_zxid = |&number: &CandidateIndex| {
+                let candidate = self.candidate(number);
+                let last = required.since().min(candidate.high - 1);
+                candidate.low < last
+                    && (candidate.low.max(*owned) + 1..=last)
+                        .any(|zxid| self.transaction_at(zxid).is_none())
+            };
+            let deletes = self.candidates.providing.get(&Change::Deleted(node));
+            let end = self.candidates.end_of[session as usize];
+            found.extend(
+                deletes
+                    .into_iter()
+                    .flatten()
+                    .copied()
+                    .chain([end])
+                    .filter(has_zxid),
+            );
         }
         found.sort_unstable();
         found.dedup();
         found
+    }
+
+    /// True if a response before `zxid` shows that the session of an assigned create has owned the
+    /// node since, so that no order avoids that node.
+    fn is_creation_seen(&self, number: CandidateIndex, required: &Requirement, zxid: i64) -> bool {
+        let node = match (required.event, self.candidate_op(number)) {
+            (EventType::NodeDeleted, _) => Some(required.path),
+            (
+                _,
+                Some(Op::Create {
+                    path,
+                    sequential: false,
+                    ..
+                }),
+            ) => self.tree.paths.find(path),
+            (_, _) => None,
+        };
+        let candidate = self.candidate(number);
+        node.zip(candidate.assigned)
+            .is_some_and(|(node, at)| at <= self.last_seen_owned(candidate.session, node, zxid))
+    }
+
+    /// Returns the last zxid below `zxid` at which a response shows that a session owns a node.
+    fn last_seen_owned(&self, session: SessionIndex, node: PathId, zxid: i64) -> i64 {
+        let id = self.prepared.sessions[session as usize].id;
+        let name = self.tree.paths.name(node);
+        let shows_owner = |request: &&Request<'_>| {
+            each_part(request).into_iter().any(|(op, reply)| {
+                let path = reply.created_path().or(op.path());
+                let is_owner = request.session == session && creates_ephemeral(op)
+                    || reply.stat().is_some_and(|stat| stat.ephemeral_owner == id);
+                is_owner && path.is_some_and(|path| **path == *name)
+            })
+        };
+        self.prepared
+            .requests
+            .iter()
+            .filter(|request| {
+                request.zxid < zxid && (request.session == session || request.path == node)
+            })
+            .filter(shows_owner)
+            .map(|request| request.zxid)
+            .fold(0, i64::max)
     }
 }

@@ -5,7 +5,7 @@
 use crate::{handwritten, op};
 use gamekeeper_checker::history::EventType::{NodeChildrenChanged, NodeDataChanged, NodeDeleted};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, Verdict, check_verified};
+use gamekeeper_checker::{Options, Property, Verdict, check_verified, check_with_certificate};
 use handwritten::*;
 
 const CLOSE: i64 = 20;
@@ -139,6 +139,32 @@ fn unanswered_delete_excuses_a_notification_only_if_it_precedes_the_watch() {
     };
     assert_valid(&lines(6));
     assert_violates(Property::WatchOneShot, &lines(5), &[]);
+}
+
+#[test]
+fn close_of_a_node_that_was_seen_needs_no_search() {
+    let stat = Stat {
+        ephemeral_owner: 1,
+        ..stat(10, 10, 0, "")
+    };
+    for create in [ephemeral(1, (5, 6), 10), lost_ephemeral("/e")] {
+        let lines = with_timeout(&[
+            indeterminate(3, (2, 3), op::delete("/e", -1)),
+            create,
+            get_watching(2, (20, 21), "/e", "", stat, 15, true),
+            close(),
+            caught_up(),
+        ]);
+        let mut steps = 0;
+        let (verdict, _) =
+            check_with_certificate(&history(start(), &lines), &Options::default(), &mut steps);
+        assert_eq!(
+            verdict.property(),
+            Some(Property::WatchBeforeData),
+            "{verdict}"
+        );
+        assert!(steps < 100, "{steps}");
+    }
 }
 
 #[test]

@@ -56,12 +56,14 @@ pub struct Connection<'h> {
 }
 
 impl<'h> Connection<'h> {
-    pub fn suspended() -> Self {
-        Connection {
+    /// Forgets the watches. The checks that need none continue.
+    pub fn suspend(&mut self) {
+        *self = Connection {
             omitted: true,
             is_suspended: true,
+            newest_reply: self.newest_reply,
             ..Connection::default()
-        }
+        };
     }
 
     pub fn at(&self, key: WatchKey<'h>) -> Option<&Registration> {

@@ -3,7 +3,6 @@
 //! Each requirement must hold in every order that explains the history. Otherwise the search would
 //! refute a correct history.
 
-use super::connection::Connection;
 use super::registration::{Notification, Registration, Scope, keys_seeing};
 use super::{Watcher, events};
 use crate::replay::requirements::{Condition, Objection, Requirement};
@@ -27,7 +26,7 @@ impl<'h> Watcher<'_, 'h> {
                     violation,
                 });
                 // Later mismatches on this connection could be mere consequences of this one.
-                self.connections.insert(process, Connection::suspended());
+                self.connections.entry(process).or_default().suspend();
                 Ok(())
             }
             (_, _) => Err(violation),
