@@ -14,7 +14,9 @@ use strum::VariantNames;
 const PROGRAM: &str = "histcheck";
 
 /// Maximum size of a history in bytes. The whole file is held in memory.
-const BYTES_MAX: u64 = 2 << 30;
+const BYTES_MAX: u64 = 1_000_000_000;
+/// The first buffer for a stream. It grows by doubling, so a power of two never exceeds 1 GiB.
+const STREAM_BUFFER_BYTES: u64 = 1 << 16;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -97,7 +99,7 @@ fn check(mut input: Input, arguments: &Arguments) -> Result<Outcome, String> {
         Ok(Parsed::Objects(file)) => check_objects(&file, &settings, arguments),
         Ok(Parsed::Transactions(history)) => check_transactions(history, arguments),
         Ok(Parsed::Log(history)) => check_log(&history, arguments),
-        Err(_) if has_zookeeper_header(&bytes) => {
+        Err(_) if formats::decode(&bytes).is_ok_and(|text| has_zookeeper_header(&text)) => {
             Err("is a ZooKeeper history; check it with `zkcheck`".into())
         }
         Err(error) => Err(error.to_string()),
@@ -105,24 +107,28 @@ fn check(mut input: Input, arguments: &Arguments) -> Result<Outcome, String> {
 }
 
 fn read(input: &mut Input) -> io::Result<Vec<u8>> {
-    let length = input.length().unwrap_or_default().min(BYTES_MAX);
+    let too_large = || {
+        let limit = BYTES_MAX / 1_000_000_000;
+        io::Error::other(format!(
+            "is larger than the limit of {limit} GB; check a prefix of it"
+        ))
+    };
+    let capacity = input.length().unwrap_or(STREAM_BUFFER_BYTES);
+    if capacity > BYTES_MAX {
+        return Err(too_large());
+    }
     let mut bytes = Vec::new();
-    bytes.try_reserve_exact(usize::try_from(length).unwrap_or_default())?;
-    input.bytes()?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > BYTES_MAX {
-        let limit = BYTES_MAX >> 20;
-        return Err(io::Error::other(format!(
-            "is larger than {limit} MiB; check a prefix of it"
-        )));
+    bytes.try_reserve_exact(capacity as usize)?;
+    if input.bytes()?.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        return Err(too_large());
     }
     Ok(bytes)
 }
 
-fn has_zookeeper_header(bytes: &[u8]) -> bool {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<serde_json::Value>();
+fn has_zookeeper_header(text: &str) -> bool {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<serde_json::Value>();
     // A file that is one array could be too large to parse.
-    bytes.trim_ascii_start().starts_with(b"{")
+    text.trim_ascii_start().starts_with('{')
         && matches!(values.next(), Some(Ok(first)) if first["type"] == "header")
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Spec: the EDN specification (github.com/edn-format/edn).
 
-use super::{FormatError, quoted};
+use super::{FormatError, literals, quoted};
 
 const DEPTH_MAX: usize = 64;
 
@@ -23,9 +23,46 @@ pub(super) enum Form {
     Set(Vec<Form>),
     /// `{...}`
     Map(Vec<(Form, Form)>),
+    /// `#tag form`. The tag is a part of the value: records of two types are never equal.
+    Tagged(Box<str>, Box<Form>),
 }
 
 impl Form {
+    /// Returns the form without its tags, for a caller that takes it apart instead of comparing it.
+    pub(super) fn untagged(&self) -> &Form {
+        match self {
+            Form::Tagged(_, form) => form.untagged(),
+            form => form,
+        }
+    }
+
+    /// Like [`Form::untagged`], but consumes the form.
+    pub(super) fn into_untagged(self) -> Form {
+        match self {
+            Form::Tagged(_, form) => form.into_untagged(),
+            form => form,
+        }
+    }
+
+    /// Returns whether two forms are equal, in whichever order they list map entries and set elements.
+    pub(super) fn is_equivalent(&self, other: &Form) -> bool {
+        self == other || self.show() == other.show()
+    }
+
+    /// Returns the first escape in a string that neither JSON nor EDN has.
+    pub(super) fn find_unknown_escape(&self) -> Option<String> {
+        match self {
+            Form::Nil | Form::Atom(_) => None,
+            Form::Text(text) => literals::find_unknown_escape(text),
+            Form::Seq(forms) | Form::Set(forms) => forms.iter().find_map(Form::find_unknown_escape),
+            Form::Map(entries) => entries
+                .iter()
+                .flat_map(|(key, value)| [key, value])
+                .find_map(Form::find_unknown_escape),
+            Form::Tagged(_, form) => form.find_unknown_escape(),
+        }
+    }
+
     /// Returns the value for the keyword or string `key`, if this is a map.
     pub(super) fn get(&self, key: &str) -> Option<&Form> {
         let Form::Map(entries) = self else {
@@ -51,6 +88,7 @@ impl Form {
         match self {
             Form::Atom(token) => token.strip_prefix(':'),
             Form::Text(text) => Some(text),
+            Form::Tagged(_, form) => form.name(),
             Form::Nil | Form::Seq(_) | Form::Set(_) | Form::Map(_) => None,
         }
     }
@@ -66,14 +104,8 @@ impl Form {
         match self {
             Form::Nil => "nil".to_owned(),
             Form::Atom(token) => token.clone(),
-            Form::Text(text) => {
-                let escaped = text.chars().flat_map(|letter| match letter {
-                    '"' | '\\' => vec!['\\', letter],
-                    letter if letter.is_control() => letter.escape_debug().collect(),
-                    letter => vec![letter],
-                });
-                format!("\"{}\"", escaped.collect::<String>())
-            }
+            Form::Text(text) => literals::quote(text),
+            Form::Tagged(tag, form) => format!("{tag} {}", form.show()),
             Form::Seq(forms) => format!("[{}]", all(forms).join(" ")),
             Form::Set(forms) => format!("#{{{}}}", sorted(all(forms))),
             Form::Map(entries) => {
@@ -84,45 +116,36 @@ impl Form {
     }
 }
 
-/// Normalises a token so that equal numbers are identical: `12N` becomes `12`, `1.50` becomes
-/// `1.5`.
-fn plain(token: &str) -> String {
-    // Most tokens are integers in their normal form.
-    if !token.starts_with('0') && token.bytes().all(|byte| byte.is_ascii_digit()) {
-        return token.to_owned();
-    }
-    let whole = token.strip_suffix('N').unwrap_or(token);
-    if let Ok(number) = whole.parse::<i64>() {
-        return number.to_string();
-    }
-    // `inf` is a symbol, and an integer that overflows `i64` is kept as written to stay exact.
-    let unsigned = token.trim_start_matches(['+', '-']);
-    let is_float = unsigned.starts_with(|first: char| first.is_ascii_digit())
-        && unsigned.contains(['.', 'e', 'E']);
-    match token.parse::<f64>() {
-        Ok(number) if is_float && number.is_finite() => format!("{number:?}"),
-        _ => token.to_owned(),
-    }
-}
-
 /// Returns whether a byte terminates a token.
 fn ends_token(byte: &u8) -> bool {
     byte.is_ascii_whitespace() || b",;\"()[]{}".contains(byte)
 }
 
+fn token_length(bytes: &[u8]) -> usize {
+    bytes.iter().position(ends_token).unwrap_or(bytes.len())
+}
+
+/// Returns whether `bytes` begin with a number, `null`, `true` or `false`.
+fn is_json_token(bytes: &[u8]) -> bool {
+    matches!(
+        &bytes[..token_length(bytes)],
+        [b'0'..=b'9' | b'-', ..] | b"null" | b"true" | b"false"
+    )
+}
+
+/// Reads the form that `text` begins with.
+pub(super) fn read_first(text: &str) -> Option<Form> {
+    Reader::new(text, 1).top_level_form().ok()
+}
+
 /// Reads consecutive forms, or the elements of one top-level sequence, and passes each to `take`
 /// with its line number. `line` is the number of the first line.
 pub(super) fn read(
-    bytes: &[u8],
+    text: &str,
     line: usize,
     mut take: impl FnMut(usize, Form) -> Result<(), FormatError>,
 ) -> Result<(), FormatError> {
-    let mut reader = Reader {
-        bytes,
-        at: 0,
-        line,
-        form_line: None,
-    };
+    let mut reader = Reader::new(text, line);
     reader.skip(0)?;
     let inside = matches!(reader.first(), Some(b'[' | b'('));
     reader.at += usize::from(inside);
@@ -131,11 +154,7 @@ pub(super) fn read(
         let line = reader.line;
         match reader.first() {
             Some(b']' | b')') if inside => break,
-            Some(_) => {
-                reader.form_line = Some(line);
-                take(line, reader.form(0)?)?;
-                reader.form_line = None;
-            }
+            Some(_) => take(line, reader.top_level_form()?)?,
             None if inside => return Err(reader.error("the input ends inside a sequence")),
             None => return Ok(()),
         }
@@ -149,16 +168,41 @@ pub(super) fn read(
 }
 
 struct Reader<'a> {
-    bytes: &'a [u8],
+    text: &'a str,
     at: usize,
     line: usize,
     /// The line on which the current top-level form begins.
     form_line: Option<usize>,
+    /// Whether the current top-level form is a JSON object.
+    is_json: bool,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(text: &'a str, line: usize) -> Self {
+        Reader {
+            text,
+            at: 0,
+            line,
+            form_line: None,
+            is_json: false,
+        }
+    }
+
+    fn rest(&self) -> &'a [u8] {
+        self.text.as_bytes().get(self.at..).unwrap_or_default()
+    }
+
     fn first(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
+        self.rest().first().copied()
+    }
+
+    fn top_level_form(&mut self) -> Result<Form, FormatError> {
+        let inside = self.rest().strip_prefix(b"{").unwrap_or_default();
+        self.is_json = inside.trim_ascii_start().starts_with(b"\"");
+        self.form_line = Some(self.line);
+        let form = self.form(0)?;
+        self.form_line = None;
+        Ok(form)
     }
 
     fn form(&mut self, depth: usize) -> Result<Form, FormatError> {
@@ -169,7 +213,7 @@ impl Reader<'_> {
         let Some(first) = self.first() else {
             return Err(self.unclosed("the input ends inside a form"));
         };
-        match (first, self.bytes.get(self.at + 1)) {
+        match (first, self.rest().get(1)) {
             (b'[', _) => Ok(Form::Seq(self.until(b']', depth)?)),
             (b'(', _) => Ok(Form::Seq(self.until(b')', depth)?)),
             (b'{', _) => self.map(depth),
@@ -185,14 +229,10 @@ impl Reader<'_> {
                 Ok(Form::Set(self.until(b'}', depth)?))
             }
             // `\(`, `##NaN` and `#'a/var` are single tokens.
-            (b'\\', _) | (b'#', Some(b'#' | b'\'')) => self.atom(2),
-            // Tags are irrelevant to histories and are skipped.
-            (b'#', _) => {
-                self.atom(1)?;
-                self.form(depth + 1)
-            }
+            (b'\\', _) | (b'#', Some(b'#' | b'\'')) => Ok(self.atom(2)),
+            (b'#', _) => self.tagged(depth),
             (b']' | b')' | b'}', _) => Err(self.error(&format!("unmatched {}", quoted([first])))),
-            _ => self.atom(0),
+            _ => Ok(self.atom(0)),
         }
     }
 
@@ -222,64 +262,76 @@ impl Reader<'_> {
     }
 
     fn text(&mut self) -> Result<Form, FormatError> {
-        let mut bytes = Vec::new();
+        self.at += 1;
+        let begin = self.at;
         loop {
-            self.at += 1;
-            match (self.first(), self.bytes.get(self.at + 1)) {
-                (Some(b'"'), _) => break,
-                (Some(b'\\'), Some(escaped)) => {
-                    self.at += 1;
-                    self.line += usize::from(*escaped == b'\n');
-                    match escaped {
-                        b'n' => bytes.push(b'\n'),
-                        b't' => bytes.push(b'\t'),
-                        b'r' => bytes.push(b'\r'),
-                        b'"' | b'\\' => bytes.push(*escaped),
-                        // Other escapes are kept verbatim, so strings are equal if they are written
-                        // identically.
-                        _ => bytes.extend([b'\\', *escaped]),
-                    }
-                }
-                (Some(other), _) => {
-                    self.line += usize::from(other == b'\n');
-                    bytes.push(other);
-                }
-                (None, _) => return Err(self.unclosed("the input ends inside a string")),
+            match self.first() {
+                Some(b'"') => break,
+                Some(b'\\') => self.at += 2,
+                Some(_) => self.at += 1,
+                None => return Err(self.unclosed("the input ends inside a string")),
             }
         }
+        let spelt = &self.text[begin..self.at];
+        self.line += spelt.matches('\n').count();
         self.at += 1;
         // The colon of a JSON object.
         self.at += usize::from(self.first() == Some(b':'));
-        let text = String::from_utf8(bytes).map_err(|_| self.error("invalid UTF-8 in a string"))?;
-        Ok(Form::Text(text))
+        Ok(Form::Text(literals::unescape(spelt)))
+    }
+
+    fn tagged(&mut self, depth: usize) -> Result<Form, FormatError> {
+        let tag = self.token(1).to_owned();
+        Ok(match (tag.strip_prefix("#:"), self.form(depth + 1)?) {
+            // Clojure abbreviates `{:a/b 1}` as `#:a{:b 1}`.
+            (Some(namespace), Form::Map(mut entries)) => {
+                for (key, _) in &mut entries {
+                    if let Form::Atom(token) = key
+                        && let Some(name) = token.strip_prefix(':')
+                        && !name.contains('/')
+                    {
+                        *token = format!(":{namespace}/{name}");
+                    }
+                }
+                Form::Map(entries)
+            }
+            (_, Form::Text(text)) => {
+                let text = literals::normalise_tagged(&tag, text);
+                Form::Tagged(tag.into(), Box::new(Form::Text(text)))
+            }
+            (_, form) => Form::Tagged(tag.into(), Box::new(form)),
+        })
+    }
+
+    fn atom(&mut self, first: usize) -> Form {
+        match self.token(first) {
+            "nil" | "null" => Form::Nil,
+            token => Form::Atom(literals::normalise_token(token)),
+        }
     }
 
     /// Reads a token. Its first `first` bytes are consumed even if they are delimiters.
-    fn atom(&mut self, first: usize) -> Result<Form, FormatError> {
+    fn token(&mut self, first: usize) -> &str {
         let begin = self.at;
-        self.at = (self.at + first).min(self.bytes.len());
-        let rest = &self.bytes[self.at..];
-        self.at += rest.iter().position(ends_token).unwrap_or(rest.len());
-        let token = &self.bytes[begin..self.at];
-        self.line += usize::from(token.contains(&b'\n'));
-        match std::str::from_utf8(token) {
-            Ok("nil" | "null") => Ok(Form::Nil),
-            Ok(token) => Ok(Form::Atom(plain(token))),
-            Err(_) => Err(self.error(&format!("{} is not valid UTF-8", quoted(token)))),
-        }
+        self.at = (self.at + first).min(self.text.len());
+        self.at += token_length(self.rest());
+        let token = &self.text[begin..self.at];
+        self.line += usize::from(token.contains('\n'));
+        token
     }
 
     /// Skips whitespace, comments and discarded forms.
     fn skip(&mut self, depth: usize) -> Result<(), FormatError> {
         while let Some(first) = self.first() {
-            let next = self.bytes.get(self.at + 1);
+            let next = self.rest().get(1);
             match first {
                 b'\n' => self.line += 1,
                 b',' => {}
                 // Skip the colon of a JSON object if it follows whitespace.
                 b':' if next.is_none_or(ends_token) => {}
+                b':' if self.is_json && is_json_token(&self.rest()[1..]) => {}
                 b';' => {
-                    let rest = &self.bytes[self.at..];
+                    let rest = self.rest();
                     let end = rest.iter().position(|byte| *byte == b'\n');
                     self.at += end.unwrap_or(rest.len());
                     continue;

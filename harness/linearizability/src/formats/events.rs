@@ -77,10 +77,10 @@ pub(super) fn effective(calls: &[Call]) -> impl Iterator<Item = &Call> {
 }
 
 /// Parses EDN maps or JSON objects as events, either consecutive or in one vector or list.
-pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
+pub(super) fn of_edn(text: &str) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
-    edn::read(bytes, 1, |line, form| {
-        events.push(of_map(form, line)?);
+    edn::read(text, 1, |line, form| {
+        events.push(of_map(form.into_untagged(), line)?);
         Ok(())
     })?;
     let first = events.first().map(|event| event.line);
@@ -95,13 +95,9 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
 }
 
 /// Parses the events of a text log, with lines like `INFO  jepsen.util - 3 :invoke :cas [4 2]`.
-///
-/// In the etcd logs of Knossos and Porcupine, a `:fail` event that repeats the arguments of its
-/// `:cas` means that the operation read the register and found a different value. In other formats,
-/// that needs `:refused true`. A failure with an error after its value says nothing about the register.
-pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
+pub(super) fn of_log(text: &str) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
-    for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         events.extend(of_log_line(line, number)?);
     }
     let calls = paired(events)?;
@@ -168,10 +164,69 @@ struct Event {
     time: Option<Form>,
     f: String,
     key: Option<Form>,
-    value: Form,
+    value: Option<Form>,
     is_refused: bool,
-    /// The event is a line of a text log without an error; see [`of_log`].
-    may_be_mismatch: bool,
+}
+
+/// Returns whether the invocation of the operation `f` must have a value, which may be nil.
+pub fn takes_argument(f: &str) -> bool {
+    matches!(
+        f,
+        "write"
+            | "cas"
+            | "put"
+            | "append"
+            | "add"
+            | "remove"
+            | "contains"
+            | "enqueue"
+            | "txn"
+            | "final-read"
+            | "poll"
+            | "final-poll"
+    )
+}
+
+/// Returns whether the `ok` of the operation `f` must have a value, which may be nil.
+pub fn has_result(f: &str) -> bool {
+    matches!(
+        f,
+        "read"
+            | "get"
+            | "contains"
+            | "dequeue"
+            | "drain"
+            | "txn"
+            | "final-read"
+            | "poll"
+            | "final-poll"
+    )
+}
+
+impl Event {
+    /// Rejects a key or a value that the checker would have to guess.
+    fn validate(&self) -> Result<(), FormatError> {
+        let (is_required, what) = match self.kind {
+            Kind::Invoke => (takes_argument(&self.f), "argument"),
+            Kind::Ok => (has_result(&self.f), "result"),
+            Kind::Fail | Kind::Info => return Ok(()),
+        };
+        // If it counted as nil, a field with another name would make every read agree with every write.
+        if is_required && self.value.is_none() {
+            let f = &self.f;
+            let reason = format!(
+                "is missing; it must hold the {what} of the :{f}, even if that is nil or null"
+            );
+            return Err(FormatError::new(self.line, ":value", reason));
+        }
+        for (field, form) in [(":key", &self.key), (":value", &self.value)] {
+            if let Some(escape) = form.as_ref().and_then(Form::find_unknown_escape) {
+                let reason = format!("{} begins no escape of JSON or EDN", quoted(escape));
+                return Err(FormatError::new(self.line, field, reason));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Pairs events into calls.
@@ -245,7 +300,7 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
 /// compared as integers.
 fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
     const SCALE: i128 = 1_000_000_000;
-    let text = match time {
+    let text = match time.untagged() {
         Form::Atom(text) | Form::Text(text) => text,
         _ => "",
     };
@@ -268,7 +323,9 @@ struct Calls {
 
 impl Calls {
     fn push(&mut self, event: Event, time: i64) -> Result<(), FormatError> {
+        event.validate()?;
         let process = event.process;
+        let value = event.value.unwrap_or(Form::Nil);
         if event.kind == Kind::Invoke {
             self.open.insert(process, self.calls.len());
             self.calls.push(Call {
@@ -279,7 +336,7 @@ impl Calls {
                 ret: None,
                 f: event.f,
                 key: event.key,
-                argument: event.value,
+                argument: value,
                 completion: Completion::Info,
                 is_refused: false,
             });
@@ -302,7 +359,8 @@ impl Calls {
             );
             return Err(FormatError::new(event.line, ":f", reason));
         }
-        if event.kind == Kind::Ok && event.key.is_some() && event.key != call.key {
+        let is_other = |key: &Form| !key.is_equivalent(call.key.as_ref().unwrap_or(&Form::Nil));
+        if event.kind == Kind::Ok && event.key.as_ref().is_some_and(is_other) {
             let reason = format!(
                 "differs from the key of the invocation on line {}",
                 call.line
@@ -313,12 +371,7 @@ impl Calls {
         call.is_refused = event.is_refused;
         call.completion = match event.kind {
             Kind::Info | Kind::Invoke => return Ok(()),
-            Kind::Ok => Completion::Ok(event.value),
-            Kind::Fail
-                if event.may_be_mismatch && call.f == "cas" && call.argument == event.value =>
-            {
-                Completion::Declined
-            }
+            Kind::Ok => Completion::Ok(value),
             Kind::Fail if call.is_refused && call.f == "cas" => Completion::Declined,
             Kind::Fail => Completion::Fail,
         };
@@ -369,7 +422,6 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
     };
     Ok(Event {
         is_refused,
-        may_be_mismatch: false,
         line,
         process,
         name,
@@ -377,56 +429,48 @@ fn of_map(form: Form, line: usize) -> Result<Event, FormatError> {
         time: form.get("time").filter(|time| **time != Form::Nil).cloned(),
         f,
         key: form.get("key").filter(|key| **key != Form::Nil).cloned(),
-        value: form.into_value("value").unwrap_or(Form::Nil),
+        value: form.into_value("value"),
     })
 }
 
 /// Returns the text after the name of the logger that prints operations, which is `jepsen.print` in
 /// current releases of Jepsen.
-pub(super) fn after_logger(text: &[u8]) -> Option<&[u8]> {
-    const LOGGERS: [&[u8]; 2] = [b"jepsen.util", b"jepsen.print"];
-    (0..text.len()).find_map(|at| {
-        LOGGERS
-            .iter()
-            .find_map(|logger| text[at..].strip_prefix(*logger))
+pub(super) fn after_logger(text: &str) -> Option<&str> {
+    text.match_indices("jepsen.").find_map(|(at, prefix)| {
+        let name = &text[at + prefix.len()..];
+        name.strip_prefix("util").or(name.strip_prefix("print"))
     })
 }
 
 /// Parses a line of a text log. Returns `None` if the line is not an event.
-fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError> {
-    let rest = match after_logger(line) {
-        // The layouts of Knossos' logs, of `jepsen.log`, and of the console.
-        Some([b' ', b'-', b' ', rest @ ..] | [b':', b' ', rest @ ..] | [b' ', rest @ ..]) => rest,
-        _ => return Ok(None),
+fn of_log_line(line: &str, number: usize) -> Result<Option<Event>, FormatError> {
+    // The layouts of Knossos' logs, of `jepsen.log`, and of the console.
+    let separators = [" - ", ": ", " "];
+    let Some(rest) = after_logger(line)
+        .and_then(|rest| separators.iter().find_map(|one| rest.strip_prefix(one)))
+    else {
+        return Ok(None);
     };
-    let mut words = rest.trim_ascii_start().split(u8::is_ascii_whitespace);
-    let process = words.next().unwrap_or_default();
-    let kind = words.find(|word| !word.is_empty());
-    let is_number = !process.is_empty() && process.iter().all(u8::is_ascii_digit);
+    let mut words = rest.split_ascii_whitespace();
+    let (Some(process), Some(kind)) = (words.next(), words.next()) else {
+        return Ok(None);
+    };
+    let is_number = process.bytes().all(|byte| byte.is_ascii_digit());
     // Skip other log lines and the nemesis, which neither invoke nor complete operations.
-    if kind.is_none() || !is_number && !matches!(kind, Some(b":invoke" | b":ok" | b":fail")) {
+    if !is_number && !matches!(kind, ":invoke" | ":ok" | ":fail") {
         return Ok(None);
     }
-    // The line holds the values of an event map without the keys.
+    // The line holds the values of an event map without the keys. An error may follow them as plain
+    // text, which need not be valid EDN.
     let mut names = ["process", "type", "f", "value"].into_iter();
     let mut entries = Vec::new();
-    let mut has_error = false;
     let read = edn::read(rest, number, |_, form| {
-        match names.next() {
-            Some(name) => entries.push((Form::Text(name.to_owned()), form)),
-            None => has_error = true,
-        }
+        entries.extend(names.next().map(|name| (Form::Text(name.to_owned()), form)));
         Ok(())
     });
     if let Some(name) = names.next() {
         read?;
         return Err(FormatError::new(number, name, "is missing"));
     }
-    // Jepsen prints the error after a fourth tab as plain text, which need not be valid EDN, or any.
-    let has_error_column = rest.trim_ascii_start().split(|byte| *byte == b'\t').count() > 4;
-    let has_error = has_error || has_error_column || read.is_err();
-    Ok(Some(Event {
-        may_be_mismatch: !has_error,
-        ..of_map(Form::Map(entries), number)?
-    }))
+    of_map(Form::Map(entries), number).map(Some)
 }

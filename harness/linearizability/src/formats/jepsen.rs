@@ -50,7 +50,7 @@ fn init_operation(model: ModelName) -> &'static str {
 pub(super) fn at_start(model: ModelName, start: &str) -> Result<Vec<Call>, FormatError> {
     let mut forms = Vec::new();
     // Wrap the value in a list, so that a list value is read as one form.
-    edn::read(format!("({start}\n)").as_bytes(), 1, |_, form| {
+    edn::read(&format!("({start}\n)"), 1, |_, form| {
         forms.push(form);
         Ok(())
     })
@@ -152,7 +152,7 @@ fn is_independent(calls: &[Call]) -> Result<bool, FormatError> {
     if with_f(&WITHOUT_ARGUMENT).next().is_none() {
         let has_key = |cas: &Call| match elements_of(&cas.argument) {
             [_, _, _] => true,
-            [Form::Atom(_) | Form::Text(_), Form::Seq(change)] => change.len() == 2,
+            [key, change] if is_scalar(key) => elements_of(change).len() == 2,
             _ => false,
         };
         return Ok(with_f(&["cas"]).next().is_some() && with_f(&["cas"]).all(has_key));
@@ -178,10 +178,14 @@ fn is_independent(calls: &[Call]) -> Result<bool, FormatError> {
 
 /// Returns the elements of a list or vector, or an empty slice for any other form.
 pub(super) fn elements_of(form: &Form) -> &[Form] {
-    match form {
+    match form.untagged() {
         Form::Seq(elements) => elements,
         _ => &[],
     }
+}
+
+pub(super) fn is_scalar(form: &Form) -> bool {
+    matches!(form.untagged(), Form::Atom(_) | Form::Text(_))
 }
 
 /// Moves the key out of a call's values: `[key value]`, or `[key old new]` for a `:cas`.
@@ -196,7 +200,7 @@ fn split_key(call: &mut Call) -> Result<(), FormatError> {
     let (key, argument) = split(&call.argument, call.line)?;
     if let Completion::Ok(response) = &call.completion {
         let (returned, response) = split(response, call.end_line)?;
-        if returned != key {
+        if !returned.is_equivalent(&key) {
             let returned = quoted(returned.show());
             let line = call.line;
             let reason = format!("{returned} is not the key of the invocation on line {line}");
@@ -263,16 +267,23 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     // For each queue, the first indeterminate drain and the number of elements that it may have
     // taken.
     let mut indeterminate: BTreeMap<Option<String>, (Call, i64)> = BTreeMap::new();
-    for call in argument {
-        match &call.completion {
-            _ if call.f != "drain" => calls.push(call),
+    for mut call in argument {
+        if call.f != "drain" {
+            calls.push(call);
+            continue;
+        }
+        // The result is taken out, because each dequeue is a copy of the rest.
+        let completion = match std::mem::replace(&mut call.completion, Completion::Info) {
+            Completion::Ok(result) => Completion::Ok(result.into_untagged()),
+            other => other,
+        };
+        match completion {
             Completion::Fail if call.is_refused => calls.push(dequeue(&call, Completion::Fail)),
             Completion::Fail | Completion::Declined | Completion::Ok(Form::Nil) => {}
             Completion::Ok(Form::Seq(elements)) => {
                 calls.extend(
                     elements
-                        .iter()
-                        .cloned()
+                        .into_iter()
                         .map(|element| dequeue(&call, Completion::Ok(element))),
                 );
             }
@@ -433,7 +444,7 @@ pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatErr
             "remove" => SetOp::Remove(symbol(symbols, &call.argument)),
             _ => SetOp::Contains(symbol(symbols, &call.argument)),
         };
-        let outcome = match (&op, response) {
+        let outcome = match (&op, response.map(Form::untagged)) {
             (_, None) => None,
             (SetOp::Read, Some(Form::Nil)) => Some(elements(symbols, &[])),
             (SetOp::Add(_) | SetOp::Remove(_), Some(_)) => Some(SetOutcome::Done),
@@ -569,7 +580,7 @@ pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, F
 }
 
 fn number(form: &Form, line: usize) -> Result<i64, FormatError> {
-    if let Form::Atom(token) = form
+    if let Form::Atom(token) = form.untagged()
         && let Ok(number) = token.parse()
     {
         return Ok(number);

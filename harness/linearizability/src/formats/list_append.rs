@@ -92,7 +92,7 @@ fn parse_ops(symbols: &mut Symbols, value: &Form, line: usize) -> Result<Vec<Op>
         );
         FormatError::new(line, ":value", reason)
     };
-    let Form::Seq(ops) = value else {
+    let Form::Seq(ops) = value.untagged() else {
         return Err(invalid(value));
     };
     ops.iter()
@@ -108,7 +108,7 @@ fn parse_op(symbols: &mut Symbols, op: &Form) -> Option<Op> {
             key,
             element: symbol(symbols, element),
         }),
-        ("r", Form::Nil | Form::Seq(_)) => {
+        ("r", list) if matches!(list.untagged(), Form::Nil | Form::Seq(_)) => {
             let list = elements_of(value)
                 .iter()
                 .map(|it| symbol(symbols, it))

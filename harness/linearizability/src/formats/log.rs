@@ -2,7 +2,7 @@
 
 use super::edn::Form;
 use super::events::{Call, Completion};
-use super::jepsen::{elements_of, symbol};
+use super::jepsen::{elements_of, is_scalar, symbol};
 use super::{FormatError, quoted};
 use crate::log::{Entry, Function, History, Operation, Outcome};
 use crate::models::{NIL, Symbols};
@@ -92,7 +92,7 @@ fn parse_result(
             Ok(vec![entry])
         }
         Function::Read | Function::FinalRead | Function::Poll | Function::FinalPoll => {
-            let (Form::Seq(forms) | Form::Set(forms)) = result else {
+            let (Form::Seq(forms) | Form::Set(forms)) = result.untagged() else {
                 return Err(mismatch(line, "a list of entries, or [] for none", result));
             };
             let mut entries = forms
@@ -100,7 +100,7 @@ fn parse_result(
                 .map(|it| parse_entry(symbols, it, line))
                 .collect::<Result<Vec<_>, _>>()?;
             // An EDN set is printed in an arbitrary order.
-            if matches!(result, Form::Set(_)) {
+            if matches!(result.untagged(), Form::Set(_)) {
                 entries.sort_by_key(|it| it.position);
             }
             Ok(entries)
@@ -121,10 +121,6 @@ fn parse_entry(symbols: &mut Symbols, form: &Form, line: usize) -> Result<Entry,
     }
     let value = symbol(symbols, value);
     Ok(Entry { position, value })
-}
-
-fn is_scalar(form: &Form) -> bool {
-    matches!(form, Form::Atom(_) | Form::Text(_))
 }
 
 fn mismatch(line: usize, expected: &str, found: &Form) -> FormatError {

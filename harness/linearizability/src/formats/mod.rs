@@ -32,18 +32,22 @@ mod explanation;
 mod failed;
 mod jepsen;
 mod list_append;
+mod literals;
 mod log;
 mod read;
 mod refusal;
 mod report;
 mod start;
+mod text;
 mod tsv;
 
 pub use crate::reduce::Budget as ReductionBudget;
+pub use events::{has_result, takes_argument};
 pub use explanation::{Entry, Evidence, Explanation, Reduced};
 pub use read::{File, Format, ModelName, Operations, Parsed, Settings, check, read};
 pub use refusal::Refusal;
 pub use report::Report;
+pub use text::decode;
 
 use crate::{Model, OperationOf};
 

@@ -1,9 +1,10 @@
 //! Recognises the format of a history, reads it, and chooses the model.
 
+use super::edn::{self, Form};
 use super::events::{self, Call, Kind};
 use super::report::Report;
 use super::start::Inferable;
-use super::{FormatError, ModelHistory, jepsen, list_append, log, quoted, start, tsv};
+use super::{FormatError, ModelHistory, decode, jepsen, list_append, log, quoted, start, tsv};
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
 use crate::{Budget, transactions};
 use strum::{Display, EnumIter, EnumString, IntoStaticStr, VariantNames};
@@ -77,7 +78,8 @@ impl Format {
     /// Detects the format from the first few kilobytes of a file. Returns `None` if it is none of
     /// these formats, as is the case for a ZooKeeper history.
     pub fn recognise(beginning: &[u8]) -> Option<Format> {
-        let text = strip_bom(beginning).trim_ascii_start();
+        let (decoded, ..) = encoding_rs::UTF_8.decode(beginning);
+        let text = decoded.trim_ascii_start().as_bytes();
         let after = |from: usize| text.get(from..)?.trim_ascii_start().first();
         let first_line = text.split(|byte| *byte == b'\n').next()?;
         match text.first()? {
@@ -92,15 +94,10 @@ impl Format {
             }
             b'[' | b'(' | b';' | b'^' => Some(Format::Edn),
             b'{' if after(1) == Some(&b':') => Some(Format::Edn),
-            b'{' => is_json_event(first_line).then_some(Format::Json),
-            _ => events::after_logger(text).map(|_| Format::Log),
+            b'{' => is_json_event(decoded.trim_ascii_start()).then_some(Format::Json),
+            _ => events::after_logger(&decoded).map(|_| Format::Log),
         }
     }
-}
-
-/// Strips a leading UTF-8 byte order mark.
-fn strip_bom(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
 }
 
 /// Returns whether a line starts with an EDN set, tagged map or discard (`#_`), as opposed to the
@@ -110,16 +107,16 @@ fn is_tagged(line: &[u8]) -> bool {
     line.starts_with(b"#_") || line.iter().find(ends) == Some(&b'{')
 }
 
-/// Returns whether a line is a JSON event of Jepsen. ZooKeeper histories start with a header, and
-/// their requests have an `xid`.
-fn is_json_event(line: &[u8]) -> bool {
-    let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(line) else {
+/// Returns whether a text begins with a JSON event of Jepsen. ZooKeeper histories start with a header,
+/// and their requests have an `xid`.
+fn is_json_event(text: &str) -> bool {
+    let Some(object) = edn::read_first(text) else {
         return false;
     };
-    let has = |key: &str| object.contains_key(key);
+    let has = |key: &str| object.get(key).is_some();
     object
         .get("type")
-        .and_then(|kind| kind.as_str())
+        .and_then(Form::name)
         .and_then(|kind| Kind::of_name(kind.trim_start_matches(':')))
         .is_some()
         && (has("f") || has("value"))
@@ -209,31 +206,31 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
 /// The format is unknown, the bytes are not a valid history in that format, or the model does not
 /// support the operations.
 pub fn read(bytes: &[u8], settings: &Settings) -> Result<Parsed, FormatError> {
-    let bytes = strip_bom(bytes);
+    let text = &*decode(bytes)?;
     let format = settings
         .format
-        .or_else(|| Format::recognise(bytes))
+        .or_else(|| Format::recognise(text.as_bytes()))
         .ok_or_else(|| {
             let reason = format!(
                 "cannot detect the format from {}; specify it with --format",
-                quoted(bytes)
+                quoted(text)
             );
             FormatError::new(1, "beginning", reason)
         })?;
     match format {
-        Format::Tsv => of_registers(bytes, settings).map(Parsed::Objects),
-        Format::Edn | Format::Json => of_calls(events::of_edn(bytes)?, settings),
-        Format::Log => of_calls(events::of_log(bytes)?, settings),
+        Format::Tsv => of_registers(text, settings).map(Parsed::Objects),
+        Format::Edn | Format::Json => of_calls(events::of_edn(text)?, settings),
+        Format::Log => of_calls(events::of_log(text)?, settings),
     }
 }
 
-fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
+fn of_registers(text: &str, settings: &Settings) -> Result<File, FormatError> {
     if let Some(other) = settings.model.filter(|model| *model != ModelName::Register) {
         let reason = format!("the tab-separated format supports only registers, not a {other}");
         return Err(FormatError::new(1, "--model", reason));
     }
     let ignore_zxid = settings.ignore_zxid || settings.model.is_some();
-    let registers = tsv::read(bytes, settings.start.as_deref(), ignore_zxid)?;
+    let registers = tsv::read(text, settings.start.as_deref(), ignore_zxid)?;
     Ok(File {
         operations: Operations::Register(registers),
         calls: Vec::new(),

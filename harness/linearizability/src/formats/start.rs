@@ -9,7 +9,7 @@
 
 use super::events::Call;
 use super::failed::FailedWrites;
-use super::{ModelHistory, Settings, quoted};
+use super::{ModelHistory, Settings, literals, quoted};
 use crate::models::{
     Counter, Keyed, Lock, Mutex, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp,
     RegisterOutcome, Set, SetOp, SetOutcome, Symbol, Symbols, Text, TextOp, TextOutcome,
@@ -308,7 +308,7 @@ impl Inferable for Text {
                 .collect();
             for start in ends.into_iter().map(|end| &text[..end]) {
                 if seen.insert(start) {
-                    starts.push(Start::single(start.into(), format!("{start:?}"), index));
+                    starts.push(Start::single(start.into(), literals::quote(start), index));
                 }
             }
             if starts.len() > UNLIKELY_STARTS_MAX {

@@ -20,18 +20,18 @@ const HAS_ZXID: &str = "is a zxid, but this format is checked only for lineariza
     ZooKeeper's guarantees";
 
 pub(super) fn read(
-    bytes: &[u8],
+    text: &str,
     start: Option<&str>,
     ignore_zxid: bool,
 ) -> Result<ModelHistory<Keyed<Register>>, FormatError> {
-    if !bytes.starts_with(b"#") {
+    if !text.starts_with('#') {
         return Err(FormatError::new(1, "first line", "must begin with `#`"));
     }
     let mut history = Vec::new();
     let mut lines = Vec::new();
     let mut symbols = Symbols::default();
-    for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..).skip(1) {
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+    for (line, number) in text.lines().zip(1..).skip(1) {
+        let line = line.trim_ascii_end();
         if !line.is_empty() {
             let line = Line::split(line, number)?;
             history.push(line.operation(&mut symbols)?);
@@ -67,10 +67,7 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    fn split(line: &'a [u8], number: usize) -> Result<Self, FormatError> {
-        let Ok(line) = std::str::from_utf8(line) else {
-            return Err(FormatError::new(number, "line", "is not valid UTF-8"));
-        };
+    fn split(line: &'a str, number: usize) -> Result<Self, FormatError> {
         let fields: Vec<&str> = line.split('\t').collect();
         let field = match fields.len() {
             9 => return Ok(Line { number, fields }),

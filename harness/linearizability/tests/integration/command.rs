@@ -79,19 +79,51 @@ fn streams_are_checked_like_files() {
 }
 
 #[test]
-fn byte_order_marks_and_line_endings_do_not_change_the_verdict() {
-    for (name, text) in FORMATS {
-        for (kind, bytes) in [
-            ("bom", format!("\u{feff}{text}")),
-            ("windows", text.replace('\n', "\r\n")),
-            ("blank", format!("{text}\n\n\r\n")),
-            ("no-final-newline", text.trim_end().to_owned()),
-        ] {
-            let output = run(&[], &file(&format!("{kind}-{name}"), bytes));
-            let printed = printed_text(&output);
-            assert_eq!(output.status.code(), Some(0), "{kind} {name}: {printed}");
+fn the_way_in_which_a_file_was_saved_does_not_change_the_report() {
+    let stale = [
+        "2\t40\t50\tr\tx\t-\t-\té\t-1\n",
+        "{:process 0, :type :invoke, :f :read}\n{:process 0, :type :ok, :f :read, :value \"é\"}\n",
+        "{\"process\": 0, \"type\": \"invoke\", \"f\": \"read\"}\n{\"process\": 0, \"type\": \"ok\", \"f\": \"read\", \"value\": \"é\"}\n",
+        "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t\"é\"\n",
+    ];
+    for ((name, valid), stale) in FORMATS.into_iter().zip(stale) {
+        let check = |bytes: &[u8]| run(&[], &file(&format!("saved-{name}"), bytes));
+        let invalid = format!("{valid}{stale}");
+        for (text, code) in [(valid, 0), (&invalid, 1)] {
+            let plain = check(text.as_bytes());
+            assert_eq!(plain.status.code(), Some(code), "{plain:?}");
+            let marked = format!("\u{feff}{text}");
+            let little_endian = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+            assert_rejected(
+                &check(&little_endian[..little_endian.len() - 1]),
+                &["UTF-16"],
+            );
+            for bytes in [
+                little_endian,
+                marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                marked.into(),
+                text.replace('\n', "\r\n").into(),
+                text.replace('\n', " \t\n").into(),
+                format!("{text}\n \n\r\n").into(),
+                text.trim_end().into(),
+            ] {
+                assert_eq!(check(&bytes), plain, "{}", bytes.escape_ascii());
+            }
         }
+        let unmarked = Vec::from_iter(valid.encode_utf16().flat_map(u16::to_le_bytes));
+        assert_rejected(&check(&unmarked), &["UTF-16 without a byte order mark"]);
+        let latin_1 = Vec::from_iter(invalid.chars().map(|letter| letter as u8));
+        assert_rejected(&check(&latin_1), &["line 4", "not valid UTF-8"]);
     }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_file_beyond_the_limit_is_rejected_unread() {
+    let path = file("huge.edn", "");
+    let output = shell(r#"truncate -s 8G "$1"; ulimit -v 500000; "$0" "$1""#, &path);
+    fs::remove_file(path).unwrap();
+    assert_rejected(&output, &["limit of 1 GB"]);
 }
 
 #[test]

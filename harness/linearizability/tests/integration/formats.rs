@@ -251,7 +251,7 @@ proptest! {
 }
 
 #[test]
-fn failed_cas_with_an_error_says_nothing_about_the_register() {
+fn failed_cas_in_a_text_log_only_has_no_effect() {
     for logger in [
         "jepsen.util - ",
         "jepsen.util: ",
@@ -259,27 +259,30 @@ fn failed_cas_with_an_error_says_nothing_about_the_register() {
         "jepsen.print ",
         "jepsen.util -  ",
     ] {
-        let is_valid = |error: &str| {
-            let failure = format!("1\t:fail\t:cas\t[1 2]{error}");
-            let events = [
-                "0\t:invoke\t:write\t1",
-                "0\t:ok\t:write\t1",
-                "1\t:invoke\t:cas\t[1 2]",
-                &failure,
-            ];
-            let log = events.map(|event| format!("INFO {logger}{event}\n"));
-            verdict(&log.concat()) == "valid"
-        };
-        assert!(!is_valid(""), "{logger}");
-        assert!(!is_valid(" \r"), "{logger}");
         for error in [
+            "",
+            " \r",
             "\t:connection-refused",
             " [:no-leader 3]",
-            "\t",
             "\t; a comment in EDN",
             "\tcan't reach \"n1: (down",
         ] {
-            assert!(is_valid(error), "{logger}{error}");
+            let failure = format!("1\t:fail\t:cas\t[1 2]{error}");
+            for (read, expected) in [
+                ("0\t:ok\t:read\t1", "valid"),
+                ("0\t:ok\t:read\t2", "invalid"),
+            ] {
+                let events = [
+                    "0\t:invoke\t:write\t1",
+                    "0\t:ok\t:write\t1",
+                    "1\t:invoke\t:cas\t[1 2]",
+                    &failure,
+                    "0\t:invoke\t:read\tnil",
+                    read,
+                ];
+                let log = events.map(|event| format!("INFO {logger}{event}\n"));
+                assert_eq!(verdict(&log.concat()), expected, "{log:?}");
+            }
         }
     }
 }

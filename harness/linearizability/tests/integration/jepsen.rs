@@ -341,7 +341,25 @@ fn equal_values_are_equal_however_they_were_written() {
             "{\"a\":[1,null], \"b\" : true}",
             "{\"a\" [1 nil] \"b\" true}",
         ),
-        ("\"a\\\"b\\n\"", "#tag \"a\\\"b\n\""),
+        ("\"a\\\"b\\n\"", "\"a\\\"b\r\n\""),
+        (r#""caf\u00E9""#, r#""café""#),
+        (r#""\ud83d\uDE00""#, r#""😀""#),
+        (r#""\/\b\f\101""#, r#""/\u0008\u000cA""#),
+        (r#""\uD800x""#, r#""\ud800\u0078""#),
+        (r#""\uffff""#, "\"\u{ffff}\""),
+        (r#"{"\u0061" 1}"#, r#"{"a" 1}"#),
+        (r"[\u0061 \u000A]", r"[\a \newline]"),
+        (
+            "+123456789012345678901234567890N",
+            "123456789012345678901234567890",
+        ),
+        ("#app.Put{:a 1 :b 2}", "#app.Put {:b 2, :a 1}"),
+        ("#:app{:a 1 :x/b 2}", "{:app/a 1 :x/b 2}"),
+        (r#"#uuid "0A-B""#, r#"#uuid "0a-b""#),
+        (
+            r#"#inst "2020-01-01T01:00:00+01:00""#,
+            r#"#inst "2020-01-01T00:00:00.000-00:00""#,
+        ),
         ("[\\( ##NaN #'a/b]", "[#_ #_ x y \\( ##NaN ^:a #'a/b ; ]\n]"),
     ] {
         assert_eq!(seen(left, right), "valid", "{left} {right}");
@@ -351,9 +369,79 @@ fn equal_values_are_equal_however_they_were_written() {
         ("12345678901234567890", "12345678901234567891"),
         ("1.5M", "1.50M"),
         ("inf", "NaN"),
+        (r#""\u0061""#, r#""\\u0061""#),
+        (r#""\ud800""#, r#""\ud801""#),
+        (r#""\ud800""#, r#""\\ud800""#),
+        (r#""\ud800""#, r#""\ufffd""#),
+        (r#""\ud800""#, r#""\uffffud800""#),
+        ("#app.Put{:v 1}", "#app.Tombstone{:v 1}"),
+        ("[#a 1]", "[1]"),
         ("{:a 1 :b 2}", "{:a 2 :b 1}"),
     ] {
         assert_eq!(seen(left, right), "invalid", "{left} {right}");
+    }
+}
+
+#[test]
+fn only_the_fields_that_are_compared_must_be_well_formed() {
+    let log = |value: &str| {
+        let ignored = r#""error": "\ud800 \x", "latency": NaN"#;
+        [("invoke", "write"), ("ok", "write")]
+            .map(|(kind, f)| {
+                format!(
+                    r#"{{"process" :0, "type": "{kind}", "f": "{f}", {ignored}, "value" :{value}}}"#
+                )
+            })
+            .join("\n")
+            + &request(1, ("read", "nil", "7"))
+    };
+    assert_eq!(verdict(&log("7")), "valid");
+    let (line, field, reason) = parse_error(&log(r#"["\x41"]"#));
+    assert_eq!((line, &*field), (1, ":value"));
+    assert!(reason.contains(r"`\x`"), "{reason}");
+}
+
+#[test]
+fn a_tag_on_a_list_of_results_is_no_part_of_its_elements() {
+    let id = r#"#uuid "0a""#;
+    let all = format!("#app/list [{id}]");
+    for (add, read) in [("add", "read"), ("enqueue", "drain")] {
+        let text = requests(&[update(add, id), (read, "nil", &all)]);
+        assert_eq!(verdict(&text), "valid", "{text}");
+    }
+}
+
+#[test]
+fn an_argument_or_a_result_must_not_be_missing() {
+    // The operation, its value, and the lines on which that is required.
+    for (f, value, required) in [
+        ("write", "nil", &[1][..]),
+        ("cas", "[nil 1]", &[1]),
+        ("read", "nil", &[2]),
+        ("put", "nil", &[1]),
+        ("append", "nil", &[1]),
+        ("get", "nil", &[2]),
+        ("add", "nil", &[1]),
+        ("remove", "nil", &[1]),
+        ("contains", "false", &[1, 2]),
+        ("enqueue", "nil", &[1]),
+        ("dequeue", "nil", &[2]),
+        ("drain", "nil", &[2]),
+        ("increment", "nil", &[]),
+        ("acquire", "nil", &[]),
+        ("expire", "nil", &[]),
+    ] {
+        for (end, line) in [(":ok", 1), (":ok", 2), (":fail", 2), (":info", 2)] {
+            let text = request(0, update(f, value)).replace(":ok", end);
+            let mut lines =
+                Vec::from_iter(text.lines().map(|line| line.replace(":f ", ":key 1, :f ")));
+            lines[line - 1] = lines[line - 1].replace(":value", ":val");
+            let error = checked_from(&lines.join("\n"), None).err();
+            let expected = (end == ":ok" && required.contains(&line)).then_some((line, true));
+            let found =
+                error.map(|error| (error.line, error.to_string().contains(":value: is missing")));
+            assert_eq!(found, expected, "{lines:?}");
+        }
     }
 }
 
