@@ -22,6 +22,7 @@ mod failover;
 mod fault_models;
 mod identity;
 mod images;
+mod inputs;
 mod known;
 mod liveness;
 mod loading;
@@ -554,7 +555,7 @@ fn workload_that_keeps_trying_must_succeed_within_the_limit() {
             "valid",
         ),
     ] {
-        let op = r#"op() { echo "{\"type\":\"$1\",\"f\":\"read\"}"; }"#;
+        let op = r#"op() { echo "{\"type\":\"$1\",\"f\":\"read\",\"value\":null}"; }"#;
         let text = format!(
             "[phases]\n{key}\n{IDLE}[[client]]\ncommand = '''{op}; op invoke; op ok; sleep 3; {later}; sleep 1000'''"
         );

@@ -8,7 +8,7 @@ use crate::run::plan::{self, schedule, variation};
 use crate::run::platform;
 use crate::run::properties::properties;
 use crate::run::replay_options::{Recording, ReplayOptions};
-use crate::run::scenario::{MinorityOutage, Settings, allow_overtime, params};
+use crate::run::scenario::{MinorityOutage, Settings, allow_overtime, clear_faults, params};
 use crate::run::setup::Setups;
 use crate::run::simulation::Simulation;
 use crate::run::sites::Occurrence;
@@ -539,9 +539,7 @@ impl System for Executables {
     }
 
     fn clear_faults(&self, scenario: &mut Scenario<Settings>) {
-        scenario.plan.clear();
-        scenario.settings.site_faults.clear();
-        scenario.settings.minority_outage = MinorityOutage::None;
+        clear_faults(scenario);
     }
 
     fn name(&self) -> String {

@@ -2,6 +2,7 @@
 //! (`ANTITHESIS_SDK_LOCAL_OUTPUT`): one JSON object per line.
 
 use crate::run::history::shortened;
+use crate::run::json;
 use gamekeeper_reports::rundir::{
     AssertionCounts, AssertionKind, Evidence, Outcome, Symptom, Verdict,
 };
@@ -36,14 +37,19 @@ pub struct Assertion {
 impl Assertion {
     /// Returns `None` if the line is not an assertion, and a verdict if it is a malformed one.
     pub fn parse(line: &str) -> Option<Result<Assertion, Verdict>> {
-        if !line.contains("\"antithesis_assert\"") {
+        if !line.contains("\"antithesis_assert\"")
+            && !json::is_utf16_with(line, "antithesis_assert")
+        {
             return None;
         }
         Some(match serde_json::from_str::<Line>(line) {
             Ok(line) => Ok(line.antithesis_assert),
             Err(error) => Err(Verdict::invalid(
                 "malformed assertion",
-                vec![error.to_string().into(), shortened(line).into()],
+                vec![
+                    json::describe_error(line, &error).into(),
+                    shortened(line).into(),
+                ],
             )),
         })
     }

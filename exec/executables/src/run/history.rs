@@ -1,6 +1,7 @@
 //! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
 use crate::run::answers::{Answers, Attempt, Invocation, Response, kind_of};
+use crate::run::json::{self, Exact};
 use crate::run::properties::{LOG, RECOVERY};
 use crate::spec::system::SystemSpec;
 use gamekeeper_linearizability::formats::{self, Format, Parsed, Refusal};
@@ -11,7 +12,7 @@ use gamekeeper_reports::system::{
     ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
 };
 use gamekeeper_reports::timeline::{Actor, seconds};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -37,11 +38,12 @@ struct Event {
     r#type: Type,
     f: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    key: Option<Value>,
-    #[serde(default)]
-    value: Value,
+    key: Option<Exact>,
+    /// `None` if the field is missing. The stored history has null instead.
+    #[serde(default, deserialize_with = "deserialize_present")]
+    value: Option<Exact>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    error: Option<Value>,
+    error: Option<Exact>,
     /// Whether the system has evaluated a failed operation, and has declined it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     refused: Option<bool>,
@@ -51,7 +53,22 @@ struct Event {
     host: Value,
 }
 
+/// Keeps an explicit null apart from a missing field.
+fn deserialize_present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Exact>, D::Error> {
+    Exact::deserialize(field).map(Some)
+}
+
 impl Event {
+    /// Returns what the missing `value` should have held, if the operation needs it.
+    fn missing_value(&self) -> Option<&'static str> {
+        match self.r#type {
+            _ if self.value.is_some() => None,
+            Type::Invoke if formats::takes_argument(&self.f) => Some("argument"),
+            Type::Ok if formats::has_result(&self.f) => Some("result"),
+            _ => None,
+        }
+    }
+
     fn is_refused(&self) -> bool {
         self.refused == Some(true)
     }
@@ -95,10 +112,10 @@ impl Event {
             .as_ref()
             .map_or(String::new(), |error| format!(": {error}"));
         // A null value is meaningful only as the result of an operation.
-        let value = if self.value.is_null() && self.r#type != Type::Ok {
-            String::new()
-        } else {
-            format!(" {}", self.value)
+        let value = match &self.value {
+            Some(value) if !value.is_null() => format!(" {value}"),
+            _ if self.r#type == Type::Ok => " null".into(),
+            _ => String::new(),
         };
         let refused = if self.is_refused() { " (refused)" } else { "" };
         ClientRecord {
@@ -126,13 +143,14 @@ pub struct OperationLine {
 impl OperationLine {
     /// Returns `None` for any other line, such as one of a log in JSON.
     pub fn parse(line: &str) -> Option<OperationLine> {
-        if !line.trim_start().starts_with('{') {
+        let is_utf16 = || json::is_utf16_with(line, "f") && json::is_utf16_with(line, "type");
+        if !line.trim_start().starts_with('{') && !is_utf16() {
             return None;
         }
         let events: Result<_, _> = serde_json::Deserializer::from_str(line)
             .into_iter::<Event>()
             .collect();
-        let is_operation = events.is_ok() || resembles_operation(line);
+        let is_operation = events.is_ok() || resembles_operation(line) || is_utf16();
         is_operation.then(|| OperationLine {
             line: line.into(),
             events,
@@ -290,6 +308,7 @@ impl History {
         let mut invoked = BTreeSet::new();
         for OperationLine { line, events } in lines {
             let events = events.map_err(|error| {
+                let error = json::describe_error(&line, &error);
                 malformed(
                     &format!("printed an operation that cannot be parsed: {error}"),
                     &line,
@@ -299,6 +318,14 @@ impl History {
                 if event.is_refused() && event.r#type != Type::Fail {
                     let what = "printed `refused` without the type `fail`; use it only for an operation that had no effect";
                     return Err(malformed(what, &line));
+                }
+                // If it counted as null, a field with another name would make every read agree with every write.
+                if let Some(content) = event.missing_value() {
+                    let f = &event.f;
+                    let what = format!(
+                        "printed no `value`; it must hold the {content} of the `{f}`, even if that is null"
+                    );
+                    return Err(malformed(&what, &line));
                 }
                 let name = ProcessName {
                     host: host.to_string(),
@@ -400,12 +427,13 @@ impl History {
             Type::Fail => Response::Refusal,
             Type::Info => Response::Info,
             Type::Invoke => {
+                let argument = event.value.as_ref().map(Exact::to_value);
                 let call = Invocation {
                     line,
                     at_ns,
                     host: host.into(),
                     start,
-                    kind: kind_of(&event.f, &event.value),
+                    kind: kind_of(&event.f, &argument.unwrap_or_default()),
                     addressed: BTreeSet::new(),
                     responder: None,
                 };

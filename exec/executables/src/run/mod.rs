@@ -27,6 +27,7 @@ pub mod faults;
 pub mod health;
 pub mod history;
 pub mod job;
+mod json;
 pub mod judge;
 pub mod observers;
 pub mod operator;

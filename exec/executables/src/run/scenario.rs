@@ -168,3 +168,10 @@ pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
         ],
     }
 }
+
+/// Removes every fault from a scenario.
+pub fn clear_faults(scenario: &mut Scenario<Settings>) {
+    scenario.plan.clear();
+    scenario.settings.site_faults.clear();
+    scenario.settings.minority_outage = MinorityOutage::None;
+}

@@ -2,11 +2,11 @@
 
 use crate::run::attempts::{self, Attempt};
 use crate::run::conductor::Conductor;
-use crate::run::judge::{check_history, excuse_limits};
+use crate::run::judge::{blame_broadcast, check_history, excuse_limits, may_lack_broadcast};
 use crate::run::phases;
 use crate::run::recorded_setup::Prepared;
 use crate::run::replay_options::ReplayOptions;
-use crate::run::scenario::Settings;
+use crate::run::scenario::{Settings, clear_faults};
 use crate::run::setup::Setups;
 use crate::spec::system::SystemSpec;
 use gamekeeper_reports::rundir::Verdict;
@@ -22,12 +22,37 @@ pub struct Simulation<'a> {
 }
 
 impl Simulation<'_> {
-    /// Runs a scenario on a new thread.
+    /// Runs a scenario on a new thread. If a program fails after a rejected broadcast, a control run
+    /// without faults shows whether it needs that feature.
     ///
     /// # Errors
     ///
     /// If the tracer cannot be created, or the simulator panics outside the run.
     pub fn run(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        options: ReplayOptions,
+    ) -> Result<Run, String> {
+        let mut run = self.run_once(scenario, keep, options)?;
+        if !may_lack_broadcast(&run.outcome, self.spec) {
+            return Ok(run);
+        }
+        let mut without_faults = scenario.clone();
+        clear_faults(&mut without_faults);
+        if without_faults != *scenario {
+            let control =
+                self.run_once(&without_faults, Keep::Outcome, ReplayOptions::default())?;
+            run.outcome.add_cpu_time(&control.outcome);
+            if !may_lack_broadcast(&control.outcome, self.spec) {
+                return Ok(run);
+            }
+        }
+        blame_broadcast(&mut run.outcome);
+        Ok(run)
+    }
+
+    fn run_once(
         &self,
         scenario: &Scenario<Settings>,
         keep: Keep,

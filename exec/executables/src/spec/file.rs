@@ -29,6 +29,8 @@ use std::io;
 use std::num::NonZeroU64;
 use std::path::{Component, Path, PathBuf};
 
+/// The size limit of a system file, and of each Compose file.
+pub(super) const FILE_BYTES_MAX: u64 = 4 * gamekeeper_text::MIB;
 const NAME_CHARS_MAX: usize = 32;
 const RESERVED_NAMES: [&str; 5] = ["check", "setup", "operator", "leader", "localhost"];
 /// The keys that a file with a `[test]` may have.
@@ -53,9 +55,14 @@ pub fn read(source: Source, path: &Path, images: Images) -> Result<SystemSpec, S
     resolve(source, path, images).map_err(|problem| format!("{}: {problem}", path.display()))
 }
 
+fn read_text(source: &Source, path: &Path) -> io::Result<String> {
+    let bytes = gamekeeper_text::read_to_end(source.open(path)?, FILE_BYTES_MAX)?;
+    // A multi-line string would keep the carriage returns, which a shell takes for parts of words.
+    Ok(gamekeeper_text::decode(&bytes)?.replace("\r\n", "\n"))
+}
+
 fn resolve(source: Source, path: &Path, images: Images) -> Result<SystemSpec, String> {
-    let text = source.open(path).and_then(io::read_to_string);
-    let text = text.map_err(|error| error.to_string())?;
+    let text = read_text(&source, path).map_err(|error| error.to_string())?;
     if ScenarioFile::parse(&text).is_ok_and(|file| !file.has_key("server") && !file.has_key("test"))
     {
         let remedy = "if this is a scenario for Gamekeeper, use `sim --scenario FILE`";

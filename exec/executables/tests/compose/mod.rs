@@ -118,6 +118,27 @@ impl Project {
 }
 
 #[test]
+fn compose_file_is_read_however_it_was_saved() {
+    let Some(project) = Project::new("compose-saved") else {
+        return;
+    };
+    project.define(json!({"services": {"db": service(IDLE, json!({}))}}));
+    let plain = fs::read_to_string(project.0.0.join("compose.yaml")).unwrap();
+    project.0.write("normalised.json", &plain);
+    let stub = "#!/bin/sh\n[ $1 = version ] || /bin/cat normalised.json";
+    project.0.write("bin/docker-compose", stub);
+    for bytes in super::inputs::saved_forms(&format!("{plain}\n")) {
+        fs::write(project.0.0.join("compose.yaml"), bytes).unwrap();
+        project.expect(RUN, 0, "valid");
+    }
+    // This is how Compose rejects an env file in UTF-16.
+    let stub = r#"#!/bin/sh
+        [ $1 = version ] || { printf %s 'unexpected character in variable name "A\x00=\x00"' >&2; exit 1; }"#;
+    project.0.write("bin/docker-compose", stub);
+    project.expect(RUN, 2, "UTF-16");
+}
+
+#[test]
 fn services_start_in_the_order_of_their_dependencies() {
     let Some(project) = Project::new("compose-order") else {
         return;

@@ -202,7 +202,7 @@ fn embedded_store_must_open_again_however_slowly() {
         let text = format!(
             r#"[[server]]
             command = '''[ -e lock ] && sleep {seconds}; touch lock; sync
-            for type in invoke ok; do echo '{{"type":"'$type'","f":"read"}}'; done; sleep 999'''"#
+            for type in invoke ok; do echo '{{"type":"'$type'","f":"read","value":null}}'; done; sleep 999'''"#
         );
         expect("stale-lock", &text, KILL, &[verdict]);
     }

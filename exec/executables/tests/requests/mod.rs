@@ -134,3 +134,43 @@ fn newer_processor_is_suggested_only_with_evidence() {
         }
     }
 }
+
+#[test]
+fn failure_after_a_broadcast_is_unknown() {
+    const LIMIT: &str = "not simulated: UDP broadcast or multicast";
+    for call in [
+        "send 255.255.255.255",
+        "send 192.168.1.255",
+        "send ff02::fb",
+        "bind 239.1.2.3",
+        "join 224.0.0.251",
+    ] {
+        let script = format!("./request discover {call} perror");
+        expect("broadcast", &script, "unknown", LIMIT);
+    }
+    let script = "./request discover send 192.168.1.1 perror";
+    expect("broadcast", script, "invalid", "check failed");
+}
+
+#[test]
+fn program_that_carries_on_after_a_broadcast_is_judged() {
+    let kill = "{ at_ms = 0, for_ms = 100, fault = { kind = 'kill', target = 'server 1', mode = 'crash' } }";
+    let stale_read =
+        r#"echo '{"type":"invoke","f":"read"}'; echo '{"type":"ok","f":"read","value":1}'"#;
+    for (script, expected) in [
+        (":", "valid"),
+        ("exit 1", "unknown"),
+        ("mkdir first || exit 1", "invalid"),
+        (stale_read, "invalid"),
+    ] {
+        let text = format!(
+            "[phases]\nwarmup_ms = 2000\nfaults_ms = 500\nrecovery_ms = 500\n[[server]]
+            command = '''./request discover join 224.0.0.251; {script}; exec sleep 1000'''"
+        );
+        let Some(run) = run_system("carries-on", &text, kill) else {
+            return;
+        };
+        let verdict = run.outcome.verdict;
+        assert_eq!(verdict.name(), expected, "{script}: {verdict:?}");
+    }
+}

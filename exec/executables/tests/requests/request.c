@@ -35,6 +35,18 @@ static void overfill_signal_queue(void) {
     raise(SIGRTMIN);
 }
 
+// Joins, binds or sends to an address, as a program that looks for its peers does.
+static int discover(const char *how, const char *ip) {
+    struct sockaddr_in to = {AF_INET, htons(5353), {inet_addr(ip)}};
+    struct sockaddr_in6 to6 = {AF_INET6, htons(5353)};
+    int is_ipv6 = inet_pton(AF_INET6, ip, &to6.sin6_addr);
+    int fd = socket(is_ipv6 ? AF_INET6 : AF_INET, SOCK_DGRAM, 0);
+    struct msghdr message = {is_ipv6 ? (void *)&to6 : &to, is_ipv6 ? sizeof to6 : sizeof to};
+    if (!strcmp(how, "join")) return setsockopt(fd, IPPROTO_IP, IP_ADD_MEMBERSHIP, &(struct ip_mreq){to.sin_addr}, 8);
+    if (!strcmp(how, "bind")) return bind(fd, message.msg_name, message.msg_namelen);
+    return sendmsg(fd, &message, 0);
+}
+
 int main(int argc, char **argv) {
     struct sockaddr_un docker = {AF_UNIX, "/var/run/docker.sock"};
     struct sockaddr_in6 remote = {AF_INET6, htons(80)};
@@ -43,6 +55,7 @@ int main(int argc, char **argv) {
     for (char **step = argv + 1; *step; step++) {
         if (IS("ring")) syscall(SYS_io_uring_setup, 1, (char[120]){0});
         else if (IS("route")) connect(socket(AF_INET6, SOCK_STREAM, 0), &remote, sizeof remote);
+        else if (IS("discover")) discover(step[1], step[2]), step += 2;
         else if (IS("engine")) connect(socket(AF_UNIX, SOCK_STREAM, 0), &docker, sizeof docker);
         else if (IS("group")) mkdir("/sys/fs/cgroup/mine", 0755);
         else if (IS("sandbox")) syscall(SYS_clone, CLONE_NEWUSER | SIGCHLD, 0, 0, 0, 0);

@@ -157,7 +157,7 @@ impl Output {
             None if buffer.len() > LINE_BYTES_MAX => buffer.len(),
             None => return,
         };
-        let lines = String::from_utf8_lossy(&buffer[..end])
+        let lines = escape_malformed(&buffer[..end])
             .lines()
             .map(String::from)
             .collect();
@@ -171,6 +171,17 @@ impl Output {
             self.write(kernel, b"\n");
         }
     }
+}
+
+/// Shows each byte that is not UTF-8 as `\xNN`. With a replacement character, different values of a
+/// history would look equal.
+fn escape_malformed(output: &[u8]) -> String {
+    let mut text = String::with_capacity(output.len());
+    for chunk in output.utf8_chunks() {
+        text += chunk.valid();
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
 }
 
 impl Buffers {
@@ -615,7 +626,7 @@ impl Task {
     /// Receives one JSON event from `libvoidstar.so`.
     pub(super) fn sys_sdk_event(&self, address: u64, len: u64) -> Result {
         let data = self.gather(&Buffers::one(address, len), 0, LINE_BYTES_MAX as u64)?;
-        let line = String::from_utf8_lossy(&data).into_owned();
+        let line = escape_malformed(&data);
         self.kernel.machine.report(Event::Assertions(vec![line]));
         Ok(0)
     }

@@ -85,7 +85,7 @@ pub use read_error::ReadError;
 pub use replies::{Reply, ReplyKind};
 pub use shared::{Options, Shared};
 pub use system::{CPUS, MEMORY_BYTES, USER};
-pub use unimplemented::Unimplemented;
+pub use unimplemented::{BROADCAST, Unimplemented};
 pub use waiting::ThreadStack;
 
 use crate::disk::{InodeId, Time};

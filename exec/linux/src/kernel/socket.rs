@@ -305,6 +305,9 @@ impl Task {
             return fail(Errno::EINVAL);
         }
         let bytes = self.read_bytes(at, len.into())?;
+        if socket.kind == SOCK_DGRAM {
+            self.note_datagram_address(&bytes);
+        }
         let Sockaddr { family, .. } = abi::decode_padded(&bytes);
         let address = match (i32::from(family), &bytes[offset_of!(Sockaddr, data)..]) {
             (AF_UNSPEC, _) => return Ok(None),

@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, VecDeque};
 /// The number of different requests that are kept for each program.
 const REQUESTS_MAX: usize = 64;
 
+/// The request of a program that uses a broadcast address or a multicast group.
+pub const BROADCAST: &str = "UDP broadcast or multicast";
+
 /// The rejected requests of each program, the latest first.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Unimplemented(BTreeMap<String, VecDeque<String>>);
@@ -19,7 +22,11 @@ impl Unimplemented {
         let requests = self.0.entry(program).or_default();
         requests.retain(|known| *known != request);
         requests.push_front(request);
-        requests.truncate(REQUESTS_MAX);
+        if requests.len() > REQUESTS_MAX {
+            // A verdict depends on a broadcast, so that request is never dropped.
+            let oldest = requests.iter().rposition(|known| known != BROADCAST);
+            requests.remove(oldest.expect("the requests are distinct"));
+        }
     }
 
     pub fn add_all(&mut self, other: &Unimplemented) {

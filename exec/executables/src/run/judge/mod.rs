@@ -1,10 +1,12 @@
 //! Decides the verdict of a run. The judge sees the machines, and never starts or stops one.
 
+mod broadcast;
 mod causes;
 mod crashes;
 pub mod evidence;
 mod known;
 
+pub use broadcast::{blame_broadcast, may_lack_broadcast};
 pub use causes::Circumstances;
 
 use crate::run::answers::Traffic;

@@ -66,7 +66,11 @@ pub struct Leadership {
 /// Interprets the lines of one write.
 pub fn read(stream: Stream<'_>, lines: Vec<String>) -> Printed {
     let mut printed = Printed::default();
-    for line in lines {
+    for mut line in lines {
+        // Any process that shares the stream may begin its output with a byte order mark.
+        if line.starts_with('\u{feff}') {
+            line.remove(0);
+        }
         if let Stream::Workload { .. } = stream
             && let Some(operations) = OperationLine::parse(&line)
         {

@@ -3,6 +3,7 @@
 use super::merge::{self, Sections};
 use super::yaml::{File, Node};
 use crate::spec::container::{ContainerImage, Images};
+use crate::spec::file::FILE_BYTES_MAX;
 use gamekeeper_linux::inputs::{Inputs, hash_text};
 use gamekeeper_linux::source::Source;
 use gamekeeper_reports::cli::print_error;
@@ -181,7 +182,8 @@ fn locate_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
                 "only Compose files can be merged; remove this --system".into(),
             ));
         }
-        std::fs::metadata(path).map_err(|it| at_path(it.to_string()))?;
+        // Compose itself would read a file of any size.
+        gamekeeper_text::read(path, FILE_BYTES_MAX).map_err(|it| at_path(it.to_string()))?;
         // Compose uses the directory of a symbolic link, and not that of its target.
         let directory =
             std::path::absolute(path).and_then(|it| it.with_file_name("").canonicalize());
@@ -240,7 +242,15 @@ impl Compose {
         }
         let message = String::from_utf8_lossy(&output.stderr);
         let message = Vec::from_iter(message.lines().map(str::trim)).join(" ");
-        Err(format!("`{name} config` has failed: {message}"))
+        // Compose quotes the line of an env file that it cannot parse.
+        let hint = if message.contains(r"\x00") {
+            "; the file seems to be UTF-16, so save it as UTF-8"
+        } else if message.is_empty() {
+            &output.status.to_string()
+        } else {
+            ""
+        };
+        Err(format!("`{name} config` has failed: {message}{hint}"))
     }
 
     fn resolve(&self, files: &[PathBuf]) -> Result<Value, String> {
@@ -367,7 +377,8 @@ impl Compose {
 
 fn read_yaml(path: &Path) -> Result<File, String> {
     let unreadable = |why: String| format!("cannot read {}: {why}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|it| unreadable(it.to_string()))?;
+    let text =
+        gamekeeper_text::read(path, FILE_BYTES_MAX).map_err(|it| unreadable(it.to_string()))?;
     File::parse(&text).map_err(|it| unreadable(it.to_string()))
 }
 
@@ -392,7 +403,12 @@ fn secret_variables(config: &mut Value) -> Vec<String> {
 /// Parses the output of `config`, which doubles each `$` so that it could be read again.
 fn parse(output: &Output) -> Result<Value, String> {
     let text = String::from_utf8_lossy(&output.stdout).replace("$$", "$");
-    let object: Map<_, _> = serde_json::from_str(&text)
-        .map_err(|error| format!("Compose has printed invalid JSON ({error}); update Compose"))?;
+    let object: Map<_, _> = serde_json::from_str(&text).map_err(|error| {
+        if error.to_string().starts_with("recursion limit") {
+            "the project is nested more than 128 levels deep; flatten it".into()
+        } else {
+            format!("Compose has printed invalid JSON ({error}); update Compose")
+        }
+    })?;
     Ok(object.into())
 }
