@@ -6,7 +6,7 @@ use crate::checks::topic::Topic;
 use crate::coverage_goals::{check_probes, coverage_goals};
 use crate::replay_log::{self, Inspection};
 use crate::run::{self, ClientMain, explain_history};
-use crate::scenario::{self, EventKind, Kind, Scenario, Settings, episode};
+use crate::scenario::{self, EventKind, Kind, Scenario, Settings};
 use crate::supervisor::{Supervisor, worker};
 use anyhow::bail;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Source, Verdict};
@@ -231,11 +231,7 @@ impl System for Gamekeeper {
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {
-        let params = self.params(scenario);
-        match scenario.settings.kind {
-            Kind::Storm => scenario::profile::plan(scenario, &params),
-            Kind::Episode => episode::plan(scenario, &params),
-        }
+        scenario::generate_plan(scenario)
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {

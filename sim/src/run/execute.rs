@@ -192,8 +192,10 @@ fn add_impact(builder: &WorldBuilder, history: &History, outcome: &mut Outcome) 
                 events: &events,
                 elections: &pipeline.tally().elections,
                 skipped_action: pipeline.tally().first_skipped_action(),
+                skipped: &outcome.skipped,
+                triggers: &outcome.triggers,
             };
-            outcome.verdict = judge(settings, &figures);
+            outcome.verdict = judge(&builder.scenario, &figures);
         }
     });
 }

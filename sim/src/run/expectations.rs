@@ -1,10 +1,13 @@
 //! Judges a valid run by the expectations of its scenario file.
 
 use crate::record::impact::WorkloadEvents;
-use crate::scenario::Settings;
+use crate::scenario::{Scenario, Settings, has_generated_plan};
 use gamekeeper_io::time::NS_PER_MS;
-use gamekeeper_reports::rundir::{ClientImpact, EXPECTATION, Evidence, Symptom, Verdict, seconds};
+use gamekeeper_reports::rundir::{
+    ClientImpact, EXPECTATION, Evidence, Symptom, TriggerOutcome, Verdict, seconds,
+};
 use gamekeeper_workload::WorkloadKind::{Logins, ReadOnly, Slow};
+use std::collections::BTreeMap;
 
 /// How many events a verdict lists for one expectation.
 const EVENTS_MAX: usize = 8;
@@ -16,6 +19,9 @@ pub(super) struct Figures<'a> {
     /// The leaders that were established after the warm-up.
     pub elections: &'a [Evidence],
     pub skipped_action: Option<&'a str>,
+    /// The faults and the actions that were skipped, by kind and reason.
+    pub skipped: &'a BTreeMap<String, u64>,
+    pub triggers: &'a [TriggerOutcome],
 }
 
 /// An expectation that the run has missed.
@@ -27,13 +33,14 @@ struct Miss {
 }
 
 /// Returns `Valid` if the run has met every expectation.
-pub(super) fn judge(settings: &Settings, figures: &Figures<'_>) -> Verdict {
+pub(super) fn judge(scenario: &Scenario, figures: &Figures<'_>) -> Verdict {
+    let settings = &scenario.settings;
     let misses = find_misses(settings, figures);
     if misses.is_empty() {
-        if let Some(action) = figures.skipped_action
-            && settings.has_expectations()
+        if settings.has_expectations()
+            && let Some(omitted) = find_omitted(scenario, figures)
         {
-            let why = format!("`expect` is about a plan of which the run has skipped {action}");
+            let why = format!("`expect` is about a plan of which the run has skipped {omitted}");
             return Verdict::Vacuous { why };
         }
         return find_unjudged(settings, figures)
@@ -58,6 +65,22 @@ pub(super) fn judge(settings: &Settings, figures: &Figures<'_>) -> Verdict {
     }
     records.push("this is the file's expectation, and not a guarantee of the server".into());
     Verdict::with_symptom(EXPECTATION, symptom, records)
+}
+
+/// Names an action or a fault that the file asks about, and that has not happened. No file asks about
+/// a particular random fault.
+fn find_omitted(scenario: &Scenario, figures: &Figures<'_>) -> Option<String> {
+    if let Some(action) = figures.skipped_action {
+        return Some(action.into());
+    }
+    let unfired = figures
+        .triggers
+        .iter()
+        .find(|trigger| trigger.fired_ns.is_none());
+    let unfired =
+        unfired.map(|trigger| format!("a fault whose trigger `{}` never fired", trigger.event));
+    let fault = figures.skipped.keys().next().cloned().or(unfired)?;
+    (!has_generated_plan(scenario)).then_some(fault)
 }
 
 fn find_misses(settings: &Settings, figures: &Figures<'_>) -> Vec<Miss> {

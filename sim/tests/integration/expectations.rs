@@ -106,6 +106,62 @@ fn a_run_that_has_not_asked_the_question_is_vacuous() {
 }
 
 #[test]
+fn a_fault_of_the_file_that_has_not_happened_makes_the_run_vacuous() {
+    let common = "cluster = { voters = 3, observers = 0 }
+        phases = { warmup_ms = 3000, faults_ms = 1500 }
+        workloads = [{ kind = 'register', clients = 1 }]";
+    let kill = "{ at_ms = 0, for_ms = 1000, fault = { kind = 'kill', target = 'leader' } }";
+    let replace = |id| {
+        format!(
+            "{{ at_ms = 0, for_ms = 1000, fault = {{ kind = 'replace-disk', target = 'server {id}' }} }}"
+        )
+    };
+    let late = kill.replace(
+        "fault =",
+        "trigger = { event = 'sent Diff', nth = 999 }, fault =",
+    );
+    for (plan, gap_ms, expected) in [
+        ([replace(1), replace(2)], 60_000, "skipped replace-disk"),
+        ([kill.into(), late.clone()], 60_000, "never fired"),
+        ([kill.into(), late], 1, "invalid"),
+    ] {
+        let plan = plan.join(", ");
+        let text = format!("{common}\nplan = [{plan}]\nexpect.write_gap_ms_max = {gap_ms}");
+        let verdict = run(&text).verdict;
+        assert!(verdict.to_string().contains(expected), "{verdict}");
+    }
+}
+
+#[test]
+#[ignore = "slow: cargo test --workspace -- --ignored a_skipped_random_fault_does_not_make_the_run_vacuous"]
+fn a_skipped_random_fault_does_not_make_the_run_vacuous() {
+    let file = ScenarioFile::parse(
+        "cluster = { voters = 3, observers = 0 }
+        phases = { warmup_ms = 3000, faults_ms = 10000 }
+        workloads = [{ kind = 'register', clients = 1, think_ms_min = 500, think_ms_max = 500 }]
+        expect.elections_max = 100",
+    );
+    let file = file.unwrap();
+    let run_saved = |seed| {
+        let scenario = file
+            .resolve(&Gamekeeper::default(), Some(seed), None)
+            .unwrap();
+        let saved = ScenarioFile::parse(&scenario.to_toml()).unwrap();
+        let saved = saved.resolve(&Gamekeeper::default(), None, None).unwrap();
+        Gamekeeper::default().run(&saved, Keep::Outcome).outcome
+    };
+    let is_incomplete = |outcome: &Outcome| {
+        let has_unfired = outcome
+            .triggers
+            .iter()
+            .any(|trigger| trigger.fired_ns.is_none());
+        !outcome.faults.is_empty() && (has_unfired || !outcome.skipped.is_empty())
+    };
+    let outcome = (0..50).map(run_saved).find(is_incomplete).unwrap();
+    assert_eq!(outcome.verdict, Verdict::Valid);
+}
+
+#[test]
 fn disconnections_count_during_a_storage_incident() {
     let outcome = run(r#"
         plan = []

@@ -1,0 +1,25 @@
+//! The random faults of a scenario whose file has no `plan`.
+
+use super::types::{Kind, Scenario};
+use super::{episode, params, profile};
+use gamekeeper_runner::plan::PlannedFault;
+
+pub(crate) fn generate_plan(scenario: &Scenario) -> Vec<PlannedFault> {
+    let params = params(scenario);
+    match scenario.settings.kind {
+        Kind::Storm => profile::plan(scenario, &params),
+        Kind::Episode => episode::plan(scenario, &params),
+    }
+}
+
+/// Returns whether the faults are those that the seed generates. Asking the file instead would change the
+/// verdict of a replay, because a saved scenario lists its faults either way.
+pub(crate) fn has_generated_plan(scenario: &Scenario) -> bool {
+    let mut generated = generate_plan(scenario);
+    generated.sort_by_key(|planned| planned.at_ms);
+    // Resolving a file clears the durations that have no effect.
+    let is_same = |(one, other): (&PlannedFault, &PlannedFault)| {
+        one.at_ms == other.at_ms && one.fault == other.fault && one.trigger == other.trigger
+    };
+    generated.len() == scenario.plan.len() && generated.iter().zip(&scenario.plan).all(is_same)
+}
