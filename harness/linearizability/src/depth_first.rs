@@ -7,6 +7,7 @@
 //!
 //! Spec: Wing and Gong, *Testing and verifying concurrent objects* (1993), with the cache of Lowe (2017).
 
+use super::builtin::View;
 use super::states::{ILLEGAL, Object, States};
 use super::{Budget, Class, Model, OperationOf};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -107,27 +108,33 @@ struct DepthFirst<'a> {
     calls: BTreeSet<(i64, u32)>,
     returns: BTreeSet<(i64, u32)>,
     groups: Vec<Group>,
+    /// The next operation of each group, by the time of its call.
+    next_of_groups: BTreeSet<(i64, u32)>,
+    /// Of the operations that are not in `order`: those that observe a string or a sum, by the times of
+    /// their returns, and those that are not [monotonic](View::is_monotonic), by the times of their calls.
+    observations: BTreeSet<(i64, u32)>,
+    resets: BTreeSet<(i64, u32)>,
     steps: u64,
 }
 
 impl<'a> DepthFirst<'a> {
     fn new(states: &'a mut dyn Object, spans: &'a [Span], group_count: usize) -> Self {
-        let mut calls = BTreeSet::new();
-        let mut returns = BTreeSet::new();
         let mut groups = Vec::from_iter((0..group_count).map(|_| Group::default()));
         for (op, span) in (0..).zip(spans) {
-            match span.end {
-                End::Returns(ret) => {
-                    calls.insert((span.call, op));
-                    returns.insert((ret, op));
-                }
-                End::Indeterminate(group) => groups[group].operations.push(op),
+            if let End::Indeterminate(group) = span.end {
+                groups[group].operations.push(op);
             }
         }
         for group in &mut groups {
             group.operations.sort_by_key(|op| spans[*op as usize].call);
         }
-        DepthFirst {
+        let first_of_groups = groups.iter().map(|group| group.operations[0]);
+        let mut search = DepthFirst {
+            next_of_groups: first_of_groups
+                .map(|op| (spans[op as usize].call, op))
+                .collect(),
+            observations: BTreeSet::new(),
+            resets: BTreeSet::new(),
             states,
             spans,
             order: Vec::new(),
@@ -135,11 +142,45 @@ impl<'a> DepthFirst<'a> {
             indeterminate_hash: 0,
             visited: FxHashSet::default(),
             shortest: FxHashMap::default(),
-            calls,
-            returns,
+            calls: BTreeSet::new(),
+            returns: BTreeSet::new(),
             groups,
             steps: 0,
+        };
+        (0..spans.len() as u32).for_each(|op| search.toggle(op));
+        search
+    }
+
+    /// Adds `op` to the indices of the operations that are not in `order`, or removes it from them.
+    fn toggle(&mut self, op: u32) {
+        let Span { call, end, .. } = self.spans[op as usize];
+        let view = self.states.view(op);
+        if let End::Returns(ret) = end {
+            toggle(&mut self.calls, (call, op));
+            toggle(&mut self.returns, (ret, op));
+            if view.is_some_and(View::is_observation) {
+                toggle(&mut self.observations, (ret, op));
+            }
         }
+        if view.is_some_and(|view| !view.is_monotonic()) {
+            toggle(&mut self.resets, (call, op));
+        }
+    }
+
+    /// Returns whether a string or a sum has grown past what one of the next operations observes.
+    fn has_overshot(&self, state: u32, blocked: &[u32]) -> bool {
+        let Some(state) = self.states.view_state(state) else {
+            return false;
+        };
+        let next = self.observations.first().map(|(_, op)| op);
+        blocked.iter().chain(next).any(|op| {
+            matches!(self.spans[*op as usize].end, End::Returns(ret)
+                if self.resets.first().is_none_or(|(call, _)| *call > ret))
+                && self
+                    .states
+                    .view(*op)
+                    .is_some_and(|view| state.is_past(view))
+        })
     }
 
     fn run(&mut self, budget: &Budget) -> Option<Vec<u32>> {
@@ -201,19 +242,24 @@ impl<'a> DepthFirst<'a> {
                 None => blocked.push(op),
             }
         }
-        for index in 0..self.groups.len() {
-            let group = &self.groups[index];
-            if let Some(&op) = group.operations.get(group.applied)
-                && self.spans[op as usize].call <= deadline
-            {
-                choices.extend(self.step(state, op).filter(|it| it.state != state));
-            }
+        if self.has_overshot(state, &blocked) {
+            return Vec::new();
+        }
+        let called = self.next_of_groups.range(..=(deadline, u32::MAX));
+        for op in Vec::from_iter(called.map(|(_, op)| *op)) {
+            choices.extend(self.step(state, op).filter(|choice| choice.state != state));
         }
         if self.ends_indeterminate() {
             // An overwrite would hide that operation, which could as well be omitted.
             choices.retain(|it| self.spans[it.op as usize].class != Class::Overwrite);
         }
         choices.sort_by_cached_key(|choice| self.rank(*choice, &blocked));
+        // Of equal operations, the one that returns first can always come first.
+        let mut firsts = FxHashMap::default();
+        choices.retain(|choice| {
+            let first = *firsts.entry(choice.state).or_insert(choice.op);
+            first == choice.op || !self.states.are_equal(first, choice.op)
+        });
         choices
     }
 
@@ -238,33 +284,33 @@ impl<'a> DepthFirst<'a> {
 
     fn push(&mut self, op: u32) {
         self.order.push(op);
-        let span = self.spans[op as usize];
-        match span.end {
-            End::Returns(ret) => {
-                self.completed_hash ^= hash(op);
-                self.calls.remove(&(span.call, op));
-                self.returns.remove(&(ret, op));
-            }
-            End::Indeterminate(group) => {
-                self.indeterminate_hash ^= hash(op);
-                self.groups[group].applied += 1;
-            }
-        }
+        self.record_move(op, 1);
     }
 
     fn pop(&mut self) {
         let op = self.order.pop().expect("the order is not empty");
-        let span = self.spans[op as usize];
-        match span.end {
-            End::Returns(ret) => {
-                self.completed_hash ^= hash(op);
-                self.calls.insert((span.call, op));
-                self.returns.insert((ret, op));
-            }
-            End::Indeterminate(group) => {
-                self.indeterminate_hash ^= hash(op);
-                self.groups[group].applied -= 1;
-            }
+        self.record_move(op, -1);
+    }
+
+    /// Updates the hashes and the indices after `op` has changed the length of `order` by `change`.
+    fn record_move(&mut self, op: u32, change: isize) {
+        self.toggle(op);
+        let End::Indeterminate(group) = self.spans[op as usize].end else {
+            self.completed_hash ^= hash(op);
+            return;
+        };
+        self.indeterminate_hash ^= hash(op);
+        let group = &mut self.groups[group];
+        let before = group.applied;
+        group.applied = before.strict_add_signed(change);
+        for next in [before, group.applied]
+            .iter()
+            .filter_map(|at| group.operations.get(*at))
+        {
+            toggle(
+                &mut self.next_of_groups,
+                (self.spans[*next as usize].call, *next),
+            );
         }
     }
 }
@@ -279,6 +325,12 @@ enum Rank {
     /// An indeterminate operation that makes the outcome of a completed one legal.
     Unblocks,
     Other,
+}
+
+fn toggle(index: &mut BTreeSet<(i64, u32)>, entry: (i64, u32)) {
+    if !index.remove(&entry) {
+        index.insert(entry);
+    }
 }
 
 /// A hash with a fixed key, which is strong enough to be combined by exclusive or.

@@ -1,8 +1,8 @@
 //! The result of a search: the order that it found, or the reason why there is none.
 
-use super::Class;
 use super::search::Search;
 use super::verdict::{PRECEDING_WRITER, Violation};
+use super::{Class, Model, OperationOf};
 
 /// Maximum number of states that a violation stores.
 const STATES_KEPT_MAX: usize = 256;
@@ -11,6 +11,24 @@ const STATES_NAMED_MAX: usize = 8;
 
 /// Maximum number of other operations that a violation lists.
 const OTHERS_NAMED_MAX: usize = 3;
+
+/// Describes the process, the arguments and the outcome of an operation.
+pub(super) fn describe_observation<M: Model>(model: &M, operation: &OperationOf<M>) -> String {
+    let observed = model.describe_operation(&operation.op, operation.outcome.as_ref());
+    format!("process {} observed {observed}", operation.client)
+}
+
+/// Says that none of the possible `states` explains an observation.
+pub(super) fn describe_dead_end(observation: &str, states: &[String]) -> String {
+    format!(
+        "{observation}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
+        states[..states.len().min(STATES_NAMED_MAX)].join(" or "),
+        match states.len() {
+            0..=STATES_NAMED_MAX => "",
+            _ => " or another state",
+        },
+    )
+}
 
 impl<const W: usize> Search<'_, W> {
     /// Returns the order that the search found. An operation whose effect was never observed is
@@ -73,15 +91,7 @@ impl<const W: usize> Search<'_, W> {
             .take(STATES_KEPT_MAX)
             .map(|state| self.states.describe_state(*state))
             .collect();
-        let reason = format!(
-            "{}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
-            self.states.describe_observation(op),
-            words[..words.len().min(STATES_NAMED_MAX)].join(" or "),
-            match words.len() {
-                0..=STATES_NAMED_MAX => "",
-                _ => " or another state",
-            },
-        );
+        let reason = describe_dead_end(&self.states.describe_observation(op), &words);
         // Take one of the orders that are still valid, and report its last update as the operation
         // that produced the current state.
         let best = self.best();

@@ -19,6 +19,7 @@
 //! |---|---|
 //! | `certify` | the definition: replays an order |
 //! | `distinct` | histories whose values are all different, decided by sorting |
+//! | `builtin` | shortcuts for sets, strings and counters |
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | the search for all other histories |
 //! | `depth_first` | a search for one order, if `search` does not decide soon |
 //! | [`models`] | registers, strings, sets, queues, locks, counters |
@@ -61,6 +62,7 @@
 
 #![warn(missing_docs)]
 
+mod builtin;
 mod certify;
 mod chain;
 // Shared with the ZooKeeper checker, and not a stable API.
@@ -83,6 +85,7 @@ mod states;
 pub mod transactions;
 mod verdict;
 
+use builtin::View;
 use distinct::Decision;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -207,6 +210,22 @@ pub trait Model {
         std::mem::size_of::<Self::State>()
     }
 
+    /// Shows an operation of a built-in model to the shortcuts for that model.
+    #[doc(hidden)]
+    fn view<'a>(
+        &'a self,
+        _op: &'a Self::Op,
+        _outcome: Option<&'a Self::Outcome>,
+    ) -> Option<View<'a>> {
+        None
+    }
+
+    /// Like [`Model::view`], for a state.
+    #[doc(hidden)]
+    fn view_state<'a>(&'a self, _state: &'a Self::State) -> Option<View<'a>> {
+        None
+    }
+
     /// Describes the operation for reports.
     fn describe_operation(&self, op: &Self::Op, outcome: Option<&Self::Outcome>) -> String {
         match outcome {
@@ -305,6 +324,8 @@ const EXPLAINED_CONFIGURATIONS_MAX: [u64; 2] = [5_000_000, 10_000];
 /// operation.
 const FIRST_TURN_BASE: u64 = 20_000;
 const FIRST_TURN_PER_OPERATION: u64 = 50;
+/// The share for a built-in string or counter, for which the depth-first search can look ahead.
+const FIRST_TURN_WITH_LOOKAHEAD: u64 = 10;
 
 /// Checks `history` against `model` within the default [`Budget`].
 pub fn check<M: Model>(model: &M, history: &[OperationOf<M>]) -> Verdict {
@@ -332,17 +353,19 @@ pub fn check_within<M: Model>(
     let mut order = Linearization::default();
     let mut unknown = None;
     let mut depth_first_budget = *budget;
-    for (key, indices) in &objects {
+    for (key, indices) in objects {
         let left = Budget {
             configurations: budget.configurations - order.visited,
             ..*budget
         };
-        let operations: Vec<&OperationOf<M>> = indices
-            .iter()
-            .map(|index| &history[*index as usize])
-            .collect();
+        let select =
+            |indices: &[u32]| Vec::from_iter(indices.iter().map(|index| &history[*index as usize]));
+        let unobserved = builtin::unobserved::find(model, &select(&indices));
+        let kept = (0..indices.len()).filter(|place| !unobserved.contains(place));
+        let indices = Vec::from_iter(kept.map(|place| indices[place]));
+        let operations = select(&indices);
         let (verdict, visited) =
-            check_object(model, key, &operations, &left, &mut depth_first_budget);
+            check_object(model, &key, &operations, &left, &mut depth_first_budget);
         order.visited = (order.visited + visited).min(budget.configurations);
         match verdict {
             Verdict::Valid(found) => {
@@ -356,10 +379,7 @@ pub fn check_within<M: Model>(
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             // One invalid object makes the history invalid, even if another object is unknown.
             Verdict::Invalid(mut violation) => {
-                let with = violation.with.iter_mut().map(|(place, _)| place);
-                for place in with.chain([&mut violation.operation]) {
-                    *place = indices[*place] as usize;
-                }
+                violation.renumber(|place| indices[place] as usize);
                 return (Verdict::Invalid(violation), order.visited);
             }
             Verdict::Malformed { .. } => unreachable!("every interval was checked"),
@@ -390,7 +410,10 @@ fn check_object<M: Model>(
             )
         }
         Decision::NotApplicable => {
-            search_both_ways(model, key, history, budget, depth_first_budget)
+            builtin::elements::check(model, key, history, budget, depth_first_budget)
+                .unwrap_or_else(|| {
+                    search_both_ways(model, key, history, budget, depth_first_budget)
+                })
         }
         Decision::Violation(operations, reason) => {
             // The search reaches the same verdict with a better explanation, so run it with a small
@@ -430,7 +453,13 @@ fn search_both_ways<M: Model>(
     budget: &Budget,
     depth_first_budget: &mut Budget,
 ) -> (Verdict, u64) {
-    let turn = FIRST_TURN_BASE + FIRST_TURN_PER_OPERATION * history.len() as u64;
+    let start = model.start(key);
+    let share = if model.view_state(&start).is_some_and(View::is_observation) {
+        FIRST_TURN_WITH_LOOKAHEAD
+    } else {
+        FIRST_TURN_PER_OPERATION
+    };
+    let turn = FIRST_TURN_BASE + share * history.len() as u64;
     let brief = Budget {
         configurations: budget.configurations.min(turn),
         ..*budget
@@ -439,6 +468,9 @@ fn search_both_ways<M: Model>(
     let Verdict::Unknown(reason) = &verdict else {
         return (verdict, visited);
     };
+    if let Some(violation) = builtin::sums::find_violation(model, key, history) {
+        return (Verdict::Invalid(Box::new(violation)), visited);
+    }
     let steps_left = depth_first_budget.configurations;
     if let Some(operations) = depth_first::find_order(model, key, history, depth_first_budget) {
         // Count the cheaper search, so that many such objects do not exhaust the budget.

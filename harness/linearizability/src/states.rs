@@ -3,6 +3,8 @@
 //! If states own heap memory, the result of each `Update` step is cached to avoid calling the model
 //! again.
 
+use super::builtin::View;
+use super::evidence::describe_observation;
 use super::{Class, Model, OperationOf};
 use hashbrown::HashTable;
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -35,6 +37,9 @@ pub(super) trait Object {
     fn bytes(&self) -> usize;
     /// True if two operations have the same arguments and outcome.
     fn are_equal(&self, a: u32, b: u32) -> bool;
+    /// What an operation does, if the model is built in.
+    fn view(&self, op: u32) -> Option<View<'_>>;
+    fn view_state(&self, state: u32) -> Option<View<'_>>;
     fn describe_state(&self, state: u32) -> String;
     /// Describes the process, the arguments and the outcome of an operation.
     fn describe_observation(&self, op: u32) -> String;
@@ -164,15 +169,20 @@ impl<M: Model> Object for States<'_, M> {
         a.op == b.op && a.outcome == b.outcome
     }
 
+    fn view(&self, op: u32) -> Option<View<'_>> {
+        let operation = self.history[op as usize];
+        self.model.view(&operation.op, operation.outcome.as_ref())
+    }
+
+    fn view_state(&self, state: u32) -> Option<View<'_>> {
+        self.model.view_state(&self.states[state as usize])
+    }
+
     fn describe_state(&self, state: u32) -> String {
         self.model.describe_state(&self.states[state as usize])
     }
 
     fn describe_observation(&self, op: u32) -> String {
-        let operation = self.history[op as usize];
-        let observed = self
-            .model
-            .describe_operation(&operation.op, operation.outcome.as_ref());
-        format!("process {} observed {observed}", operation.client)
+        describe_observation(self.model, self.history[op as usize])
     }
 }

@@ -98,6 +98,14 @@ impl Violation {
         left.map(|(operation, _)| *operation)
     }
 
+    /// Replaces each index of a part of a history with the index in the whole.
+    pub(super) fn renumber(&mut self, index_of: impl Fn(usize) -> usize) {
+        let with = self.with.iter_mut().map(|(place, _)| place);
+        for place in with.chain([&mut self.operation]) {
+            *place = index_of(*place);
+        }
+    }
+
     /// Creates a violation from conflicting operations. The first one is reported as the culprit.
     pub(super) fn new(operations: &[u32], reason: impl Into<String>) -> Self {
         let (first, others) = operations

@@ -115,6 +115,8 @@ fn reduce<M: Model>(
         let original = |index: usize| part.kept[index] as usize;
         let same = original(found.operation) == violation.operation
             && found.preceding_writer().map(original) == violation.preceding_writer()
+            // Without a search, only the reason distinguishes two violations of one operation.
+            && (found.returned.or(violation.returned).is_some() || violation.reason.contains(&found.reason))
             && (!knows_states || found.states_omitted == 0 && found.states.iter().all(known));
         (same, steps)
     };

@@ -92,10 +92,7 @@ pub(super) fn check<M: Inferable>(
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
             Verdict::Invalid(mut violation) => {
-                let with = violation.with.iter_mut().map(|(place, _)| place);
-                for place in with.chain([&mut violation.operation]) {
-                    *place = indices[*place];
-                }
+                violation.renumber(|place| indices[place]);
                 return Verdict::Invalid(violation);
             }
             Verdict::Malformed { index, reason } => {

@@ -2,6 +2,7 @@
 //!
 //! Spec: Jepsen's `counter` workload, in which an `add` does not return the sum.
 
+use crate::builtin::View;
 use crate::{Class, Model};
 
 /// A counter that starts at 0. A request is the amount to add, and 0 is a read.
@@ -35,6 +36,20 @@ impl Model for Counter {
             0 => Class::ReadOnly,
             _ => Class::Update,
         }
+    }
+
+    fn view<'a>(&'a self, op: &'a i64, outcome: Option<&'a Option<i64>>) -> Option<View<'a>> {
+        Some(View::Sum {
+            added: *op,
+            observed: outcome.copied().flatten(),
+        })
+    }
+
+    fn view_state<'a>(&'a self, state: &'a i64) -> Option<View<'a>> {
+        Some(View::Sum {
+            added: 0,
+            observed: Some(*state),
+        })
     }
 
     fn describe_operation(&self, added: &i64, outcome: Option<&Option<i64>>) -> String {

@@ -1,6 +1,7 @@
 //! A map from keys to independent objects of the same model.
 
 use super::{NIL, Symbol, Symbols};
+use crate::builtin::View;
 use crate::{Access, Class, Model};
 use std::sync::Arc;
 
@@ -61,6 +62,18 @@ impl<M: Model<Key = ()>> Model for Keyed<M> {
         // The sorting-based checks assume that objects start empty.
         let begins_empty = self.start.is_none();
         begins_empty.then(|| self.model.access(&op.1, outcome))?
+    }
+
+    fn view<'a>(
+        &'a self,
+        op: &'a (Symbol, M::Op),
+        outcome: Option<&'a M::Outcome>,
+    ) -> Option<View<'a>> {
+        self.model.view(&op.1, outcome)
+    }
+
+    fn view_state<'a>(&'a self, state: &'a M::State) -> Option<View<'a>> {
+        self.model.view_state(state)
     }
 
     fn describe_operation(&self, op: &(Symbol, M::Op), outcome: Option<&M::Outcome>) -> String {

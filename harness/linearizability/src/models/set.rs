@@ -3,6 +3,7 @@
 //! Spec: Jepsen's `set` workload (add, read all) and Knossos' `set` model.
 
 use super::{Symbol, Symbols};
+use crate::builtin::{Membership, View};
 use crate::{Access, Class, Model};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,6 +114,30 @@ impl Model for Set {
             (SetOp::Read, None) => Access::Nothing,
             (SetOp::Read, Some(_)) => return None,
         })
+    }
+
+    fn view<'a>(&'a self, op: &'a SetOp, outcome: Option<&'a SetOutcome>) -> Option<View<'a>> {
+        let (element, before, after) = match (op, outcome) {
+            (SetOp::Read | SetOp::Contains(_), None) => return Some(View::Nothing),
+            (SetOp::Read, Some(SetOutcome::Elements(all))) => return self.view_state(all),
+            (SetOp::Add(element), None | Some(SetOutcome::Done)) => (element, None, Some(true)),
+            (SetOp::Remove(element), None | Some(SetOutcome::Done)) => (element, None, Some(false)),
+            (SetOp::Add(element), Some(SetOutcome::Returned(is_new))) => {
+                (element, Some(!is_new), Some(true))
+            }
+            (SetOp::Remove(element), Some(SetOutcome::Returned(found))) => {
+                (element, Some(*found), Some(false))
+            }
+            (SetOp::Contains(element), Some(SetOutcome::Returned(found))) => {
+                (element, Some(*found), None)
+            }
+            (_, Some(_)) => return None,
+        };
+        Some(View::Member(*element, Membership { before, after }))
+    }
+
+    fn view_state<'a>(&'a self, state: &'a BTreeSet<Symbol>) -> Option<View<'a>> {
+        Some(View::Members(state, &self.symbols))
     }
 
     fn describe_operation(&self, op: &SetOp, outcome: Option<&SetOutcome>) -> String {

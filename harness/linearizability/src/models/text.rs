@@ -2,6 +2,7 @@
 //!
 //! Spec: Porcupine's key-value test model (get, put, append; a text starts empty).
 
+use crate::builtin::View;
 use crate::{Class, Model};
 use std::sync::Arc;
 
@@ -65,6 +66,20 @@ impl Model for Text {
             (TextOp::Put(_), None | Some(TextOutcome::Done)) => Class::Overwrite,
             (TextOp::Put(_) | TextOp::Append(_), _) => Class::Update,
         }
+    }
+
+    fn view<'a>(&'a self, op: &'a TextOp, outcome: Option<&'a TextOutcome>) -> Option<View<'a>> {
+        match (op, outcome) {
+            (TextOp::Get, None) => Some(View::Nothing),
+            (TextOp::Get, Some(TextOutcome::Text(text))) => Some(View::Text(text)),
+            (TextOp::Put(text), None | Some(TextOutcome::Done)) => Some(View::Put(text)),
+            (TextOp::Append(more), None | Some(TextOutcome::Done)) => Some(View::Append(more)),
+            (_, Some(_)) => None,
+        }
+    }
+
+    fn view_state<'a>(&'a self, state: &'a Arc<str>) -> Option<View<'a>> {
+        Some(View::Text(state))
     }
 
     fn describe_operation(&self, op: &TextOp, outcome: Option<&TextOutcome>) -> String {

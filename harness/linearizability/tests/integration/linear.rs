@@ -19,7 +19,7 @@ use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The environment variable that selects the seeds, as `A..B`.
-const SEEDS: &str = "LINEAR_SEEDS";
+pub const SEEDS: &str = "LINEAR_SEEDS";
 
 /// Maximum number n of operations per random history. The enumerator tries up to n! orders.
 const OPERATIONS_MAX: usize = 6;
@@ -72,7 +72,7 @@ pub fn text_response(state: &std::sync::Arc<str>, op: &TextOp) -> TextOutcome {
 }
 
 /// Decides linearizability directly from the definition, by trying every order.
-fn naive<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>]) -> bool {
+pub fn naive<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>]) -> bool {
     let mut placed = vec![false; history.len()];
     naive_from(model, history, &mut placed, &model.start(&()))
 }
@@ -115,7 +115,7 @@ fn naive_from<M: Model<Key = ()>>(
 
 /// Simulates a random history of an object. `generate_op` generates a request, and `respond`
 /// computes the object's response to it.
-fn simulate<M: Model<Key = ()>>(
+pub fn simulate<M: Model<Key = ()>>(
     model: &M,
     rng: &mut SmallRng,
     operations_max: usize,
@@ -161,7 +161,7 @@ fn simulate<M: Model<Key = ()>>(
 }
 
 /// Mutates the times or the outcome of one operation, which may invalidate the history.
-fn mutate<M: Model>(history: &mut [OperationOf<M>], rng: &mut SmallRng) {
+pub fn mutate<M: Model>(history: &mut [OperationOf<M>], rng: &mut SmallRng) {
     let at = rng.random_range(0..history.len());
     let other = rng.random_range(0..history.len());
     match rng.random_range(0..3) {
@@ -185,7 +185,7 @@ fn mutate<M: Model>(history: &mut [OperationOf<M>], rng: &mut SmallRng) {
 }
 
 /// Asserts that enough valid and invalid histories were tested.
-fn assert_enough_cases(valid: u64, invalid: u64) {
+pub fn assert_enough_cases(valid: u64, invalid: u64) {
     assert!(
         valid > 200 && invalid > 30 || std::env::var_os(SEEDS).is_some(),
         "{valid} valid, {invalid} invalid"
@@ -250,9 +250,9 @@ fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u3
 
 /// Wraps a model so that its histories are always decided by the search, never by sorting. If
 /// `classified` is set, the search still gets operation classes.
-struct Searched<M> {
-    model: M,
-    classified: bool,
+pub struct Searched<M> {
+    pub model: M,
+    pub classified: bool,
 }
 
 impl<M: Model> Model for Searched<M> {

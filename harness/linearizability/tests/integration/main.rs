@@ -10,6 +10,7 @@ mod linear;
 mod log;
 mod reduce;
 mod refusals;
+mod shortcuts;
 mod simulated;
 mod transactions;
 
