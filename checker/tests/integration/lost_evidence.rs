@@ -65,16 +65,27 @@ impl Client {
     }
 }
 
-/// Breaks the connections of the odd processes before a third of their responses.
+fn decides_close(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::Create {
+            ephemeral: true,
+            ..
+        } | Op::Delete { .. }
+    )
+}
+
+/// Breaks connections before some of the responses. The first process keeps its watches, and the
+/// others lose above all the responses that decide what a close deletes.
 fn lose_responses(history: &History, rng: &mut Rng) -> History {
     let mut left = History::new(history.header.clone());
     let mut clients: BTreeMap<u32, Client> = BTreeMap::new();
     for record in &history.records {
         let client = clients.entry(record.process).or_default();
         if let Body::Return { xid, .. } = &record.body
-            && client.pending.contains_key(xid)
-            && record.process % 2 == 1
-            && rng.one_in(3)
+            && let Some(op) = client.pending.get(xid)
+            && record.process > 0
+            && (op.parts().iter().any(decides_close) || rng.one_in(10))
         {
             for body in client.reconnect() {
                 left.push(record.process, record.time, body);
@@ -106,15 +117,17 @@ fn delete_reads(history: &mut History, kept_one_in: usize, rng: &mut Rng) {
 #[test]
 fn valid_history_stays_valid_without_some_responses_and_reads() {
     let mut wrong = Vec::new();
-    for seed in rng::seeds("LOST_SEEDS", 0..size(400, 20_000)) {
+    // Few seeds need a second search, such as 672, 776, 958 and 1091.
+    for seed in rng::seeds("LOST_SEEDS", size(650..1100, 0..4000)) {
         let mut rng = Rng(!seed);
         let workload = Workload {
-            steps: 100 + rng.below(150),
-            paths: 2 + rng.below(3),
-            losses: [0, 25][rng.below(2)],
+            steps: 200 + rng.below(150),
+            paths: 1 + rng.below(3),
+            losses: [0, 60][rng.below(2)],
             watches: 2 + rng.below(8),
+            closes: 4,
             acls: rng.one_in(4),
-            persistent_one_in: [0, 2, 2][rng.below(3)],
+            persistent_one_in: [0, 1, 2][rng.below(3)],
             notify_zxid: !rng.one_in(4),
             ..Workload::default()
         };

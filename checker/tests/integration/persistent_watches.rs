@@ -15,6 +15,7 @@ const PERSISTENT: Workload = Workload {
     paths: 4,
     losses: 0,
     watches: 4,
+    closes: 1,
     acls: false,
     persistent_one_in: 3,
     notify_zxid: true,

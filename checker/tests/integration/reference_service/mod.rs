@@ -93,6 +93,8 @@ pub struct Workload {
     pub losses: usize,
     /// Each read sets a watch with probability 1 / `watches`; 0 means never.
     pub watches: usize,
+    /// How many of 40 requests are a close; at most 19.
+    pub closes: usize,
     pub acls: bool,
     /// Whether clients create sequential nodes. They are never deleted explicitly, so the tree
     /// grows with the history.
@@ -113,6 +115,7 @@ impl Default for Workload {
             paths: 5,
             losses: 40,
             watches: 3,
+            closes: 1,
             acls: true,
             sequential: true,
             persistent_one_in: 0,

@@ -122,8 +122,8 @@ impl ReferenceService {
             return;
         }
         let op = match self.rng.below(40) {
-            0 => Op::Close,
-            1..=19 => self.write_op(client, false),
+            choice if choice < self.workload.closes => Op::Close,
+            0..=19 => self.write_op(client, false),
             _ => self.read_op(),
         };
         self.send(client, op);
