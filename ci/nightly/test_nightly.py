@@ -222,6 +222,16 @@ class NightlyTest(unittest.TestCase):
         self.write("ci/fixed-failures.txt", entry.name.replace("-", " "))
         self.expect([], "report")
 
+    def test_history_of_c0a5cd42_keeps_its_failures(self):
+        stored = ROOT / "samples/c0a5cd42/nightly-history"
+        shutil.copytree(stored, self.root / "runs/nightly-history")
+        page = self.expect(["neither as known nor as fixed: 2."])
+        for text in ("P5: went back", "--seed 7 ", "panicked at a.rs: no leader", "--seed 9 ", "abc145e22710"):
+            self.assertIn(text, page)
+        fixed = (entry.name.replace("-", " ") for entry in stored.glob("*-*"))
+        self.write("ci/fixed-failures.txt", "\n".join(fixed))
+        self.expect([], "report")
+
     def test_panics_in_two_lines_stay_two_failures_when_an_edit_moves_one(self):
         def panic_at(line):
             return INVALID | {"symptom": {"kind": "panic", "location": f"a.rs:{line}", "error": None, "wording": ""}}

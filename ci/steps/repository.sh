@@ -18,7 +18,7 @@ mdbook build docs
 lychee --offline --include-fragments --no-progress --root-dir "$PWD/target/book" 'target/book/**/*.html'
 git ls-files -z '*.md' | xargs -0 lychee --offline --include-fragments --no-progress
 # Messages, comments and scripts name pages too.
-git grep -InoP '\w+://\S+(*SKIP)(*FAIL)|\bdocs/[\w/.-]+\.md\b' | while IFS=: read -r file line page; do
+git grep -InoP '\w+://\S+(*SKIP)(*FAIL)|\bdocs/[\w/.-]+\.md\b' -- ':!samples' | while IFS=: read -r file line page; do
     [ -f "$page" ] || {
         echo "repository.sh: $file:$line names $page, which does not exist" >&2
         exit 1

@@ -32,3 +32,4 @@ pub mod system;
 #[cfg(test)]
 mod testing;
 pub mod timeline;
+mod version_1;

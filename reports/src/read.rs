@@ -107,7 +107,7 @@ mod tests {
     fn corrupt_file_gives_a_one_line_error_with_file_and_line() {
         let cases: [(&str, Option<&str>, &str); 11] = [
             ("version", None, "no file `version`"),
-            ("version", Some("1\n"), "line 1: version \"1\""),
+            ("version", Some("3\n"), "line 1: version \"3\""),
             ("scenario.toml", Some("seed = 5\n[cluster"), "line 2: "),
             (
                 "scenario.toml",

@@ -4,12 +4,14 @@
 //! killed sweep therefore loses only the runs that were in progress. An unterminated last line is a
 //! partial write and is ignored. Only the first line is ever replaced: when a sweep is extended, and
 //! when an open sweep reaches its limit.
+//!
+//! The files of all earlier versions stay readable, by the same rules as [run directories](crate::rundir).
 
 use crate::output;
-use crate::rundir::{Error, Outcome, without_position};
+use crate::rundir::{Error, Outcome, parse_json, without_position};
 use crate::search::TrialRecord;
+use crate::version_1;
 use anyhow::bail;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,6 +81,9 @@ pub struct Sweep {
     pub system: Option<String>,
     /// The hash of each scenario file, by base name.
     pub scenarios: BTreeMap<String, String>,
+    /// The number of scenario files in version 1, whose `scenarios` may have only their directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
     pub intensity_permille: Option<u32>,
     /// The Unix time at which the runs start, in seconds, if the system's files do not determine it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,6 +99,7 @@ pub struct Sweep {
     /// seed.
     pub shard: (u64, u64),
     /// The properties that the runs check, under their names in verdicts.
+    #[serde(default)]
     pub properties: Vec<String>,
     /// Rare code paths that a run can reach.
     pub probes: Vec<String>,
@@ -156,6 +162,7 @@ impl Sweep {
             has_reached_limit: false,
             system: None,
             scenarios: BTreeMap::new(),
+            files: None,
             intensity_permille: None,
             start_time: None,
             search: None,
@@ -182,7 +189,7 @@ impl Sweep {
     /// Returns the number of runs in a shard, or `None` if the sweep is open.
     pub fn runs(&self, shard: u64) -> Option<u64> {
         let seeds = (self.seeds.end? - self.seeds.first).saturating_sub(shard);
-        let scenarios = self.scenarios.len().max(1) as u64;
+        let scenarios = self.files.unwrap_or(self.scenarios.len() as u64).max(1);
         Some(seeds.div_ceil(self.shard.1).saturating_mul(scenarios))
     }
 
@@ -232,11 +239,20 @@ impl Sweep {
             && (others.start - own.start).is_multiple_of(self.shard.1)
     }
 
+    fn parse(line: &[u8]) -> serde_json::Result<Sweep> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        let Versioned { version } = serde_json::from_slice(line)?;
+        parse_json(line, version, version_1::upgrade_sweep)
+    }
+
     fn check(&self) -> anyhow::Result<()> {
         let (shard, shards) = self.shard;
-        if self.version != VERSION {
+        if !(1..=VERSION).contains(&self.version) {
             bail!(
-                "version {} is not supported; this binary reads version {VERSION}",
+                "version {} is not supported; this binary reads versions 1 to {VERSION}",
                 self.version
             )
         } else if shard >= shards || shards > SHARDS_MAX {
@@ -290,9 +306,9 @@ impl Results {
             line: 0,
             bytes: 0,
         };
-        let reason = "not a results file of this version of `sweep`; expected a results*.jsonl or its directory";
+        let reason = "not a results file of this or an earlier version of `sweep`; expected a results*.jsonl or its directory";
         let Some(sweep) = lines
-            .parse::<Sweep>()
+            .parse(Sweep::parse)
             .map_err(|_| Error::file(path, reason))?
         else {
             return Ok(None);
@@ -308,7 +324,8 @@ impl Iterator for Results {
     type Item = Result<SweepRun, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut run: SweepRun = match self.lines.parse() {
+        let parse = |line: &[u8]| parse_json(line, self.sweep.version, version_1::upgrade_run);
+        let mut run: SweepRun = match self.lines.parse(parse) {
             Ok(run) => run?,
             Err(error) => return Some(Err(error)),
         };
@@ -330,7 +347,10 @@ struct Lines {
 
 impl Lines {
     /// Parses the next line. Returns `None` if it is missing or unterminated.
-    fn parse<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
+    fn parse<T>(
+        &mut self,
+        parse: impl Fn(&[u8]) -> serde_json::Result<T>,
+    ) -> Result<Option<T>, Error> {
         let mut line = Vec::new();
         let read = self.reader.read_until(b'\n', &mut line);
         read.map_err(|error| Error::file(&self.path, error))?;
@@ -338,8 +358,7 @@ impl Lines {
             return Ok(None);
         }
         self.line += 1;
-        let value =
-            serde_json::from_slice(&line).map_err(|e| self.malformed(&without_position(&e)))?;
+        let value = parse(&line).map_err(|e| self.malformed(&without_position(&e)))?;
         self.bytes += line.len() as u64;
         Ok(Some(value))
     }

@@ -186,6 +186,12 @@ impl System for Gamekeeper {
     type Settings = Settings;
     type Inspection = Inspection;
 
+    const ADDED_KEYS: &str = scenario::saved::ADDED_KEYS;
+
+    fn upgrade(&self, saved: &mut gamekeeper_runner::toml::Table) {
+        scenario::saved::upgrade(saved);
+    }
+
     fn sample(&self, seed: u64) -> Scenario {
         scenario::sample(seed)
     }

@@ -1,4 +1,6 @@
 //! Converts a line of JSON into a record or a transaction.
+//!
+//! Where a key or a value has two spellings, stored histories have both, and the first is written.
 
 use super::op::server_deletion;
 use super::read::Entry;
@@ -45,7 +47,7 @@ pub struct Line<'a> {
     zxid: Option<i64>,
     #[serde(borrow)]
     f: Option<Text<'a>>,
-    #[serde(borrow)]
+    #[serde(borrow, alias = "answer")]
     reply: Option<Text<'a>>,
     #[serde(borrow)]
     error: Option<Text<'a>>,
@@ -128,8 +130,10 @@ impl Line<'_> {
                     paths: need(self.paths.take(), "paths")?,
                 }),
                 "write" => TxnKind::Write,
-                "rejected" => TxnKind::Rejected,
-                "delete_container" => TxnKind::DeleteContainer(need(self.path.take(), "path")?),
+                "rejected" | "refused" => TxnKind::Rejected,
+                "delete_container" | "lapse" => {
+                    TxnKind::DeleteContainer(need(self.path.take(), "path")?)
+                }
                 other => return Err(unknown("f", other)),
             },
         })
@@ -355,7 +359,7 @@ impl Line<'_> {
             "set_watches_done" => SessionEvent::SetWatchesDone {
                 zxid: need(self.zxid, "zxid")?,
             },
-            "watches_omitted" => SessionEvent::WatchesOmitted,
+            "watches_omitted" | "watches_left_out" => SessionEvent::WatchesOmitted,
             "auth" => SessionEvent::Auth {
                 identity: Identity {
                     scheme: need(self.scheme.take(), "scheme")?,

@@ -32,6 +32,7 @@ mod rejections;
 mod removed_nodes;
 #[path = "../../../harness/linearizability/tests/generate/rng.rs"]
 mod rng;
+mod samples;
 mod small;
 mod sound;
 mod txnlog;

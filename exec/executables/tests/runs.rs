@@ -32,6 +32,7 @@ mod plans;
 mod privacy;
 mod replies;
 mod requests;
+mod samples;
 mod schedules;
 mod setups;
 mod twins;

@@ -21,3 +21,5 @@ mod system;
 mod testing;
 
 pub use system::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, panicked};
+/// For [`System::upgrade`].
+pub use toml;

@@ -38,6 +38,7 @@ pub struct Recorded<S> {
 /// Reads a run directory and validates all of its files.
 pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, Error> {
     let dir = RunDir::open(dir)?;
+    dir.require_runnable()?;
     let scenario = dir.file(SCENARIO)?;
     let recorded = Recorded {
         scenario: Scenario::from_toml(system, scenario.text()?)
@@ -311,7 +312,7 @@ mod tests {
         let dir = temp.path();
         let scenario = TestSystem.generate(5, INTENSITY_NORMAL);
         for (name, bytes) in [
-            (VERSION_FILE, Some("1")),
+            (VERSION_FILE, Some("3")),
             (VERSION_FILE, None),
             (SCENARIO, Some("[cluster")),
             (SCENARIO, Some("seed = 5")),

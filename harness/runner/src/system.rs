@@ -26,6 +26,15 @@ pub trait System: Sync + Sized {
     /// The options that show more of a single run, or `()`. The default shows nothing more.
     type Inspection: clap::Args + Default + PartialEq;
 
+    /// TOML text with the keys that scenarios have gained since the first release, each with the value
+    /// that gives the behaviour from before that key. They complete the scenario of a run directory,
+    /// and a file that sets all other keys. See [`add_defaults`](crate::scenario::add_defaults).
+    const ADDED_KEYS: &str = "";
+
+    /// Converts the scenario of a run directory that any earlier version has saved, as far as
+    /// [`Self::ADDED_KEYS`] does not.
+    fn upgrade(&self, _saved: &mut toml::Table) {}
+
     /// Generates a scenario from a seed, without the fault plan.
     fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
 

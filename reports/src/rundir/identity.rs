@@ -44,12 +44,14 @@ pub enum Symptom {
     Panic {
         location: String,
         error: Option<String>,
+        #[serde(default)]
         wording: Wording,
     },
     /// A signal or an exception, with the application's innermost frames.
     Frames {
         what: String,
         frames: Vec<String>,
+        #[serde(default)]
         wording: Wording,
     },
     /// A message without the details of one run; see [`normalize`].

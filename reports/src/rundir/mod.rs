@@ -18,6 +18,10 @@
 //!
 //! An error is one line with the file name and, if applicable, the line number. A truncated file is
 //! an error.
+//!
+//! The directories of all earlier versions stay readable, and the tests open those in `samples/`. A
+//! new field needs a default, and a renamed one an alias. Any other change needs a new [`VERSION`],
+//! and a conversion from the previous one.
 
 pub mod archive;
 mod assertion;
@@ -48,6 +52,7 @@ pub(crate) use trigger::describe_triggers;
 pub use trigger::{EventCounts, TriggerOutcome};
 pub use waits::PlanWaits;
 
+use crate::version_1;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fs;
@@ -132,10 +137,11 @@ impl From<Error> for String {
     }
 }
 
-/// A run directory of the current [`VERSION`], or an [`archive`] that contains one.
+/// A run directory of any version up to [`VERSION`], or an [`archive`] that contains one.
 #[derive(Clone, Debug)]
 pub struct RunDir {
     path: PathBuf,
+    version: u32,
     /// The files of an archive. Those of a directory are read on demand.
     packed: Option<BTreeMap<String, Vec<u8>>>,
 }
@@ -143,8 +149,9 @@ pub struct RunDir {
 impl RunDir {
     pub fn open(path: &Path) -> Result<RunDir, Error> {
         let packed = archive::is_archive(path).then(|| archive::read(path));
-        let dir = RunDir {
+        let mut dir = RunDir {
             path: path.into(),
+            version: VERSION,
             packed: packed.transpose()?,
         };
         if dir.packed.is_none() && !path.join(VERSION_FILE).exists() {
@@ -161,14 +168,24 @@ impl RunDir {
         }
         let file = dir.file(VERSION_FILE)?;
         let found = String::from_utf8_lossy(&file.bytes);
-        if found.trim() != VERSION.to_string() {
+        let Ok(version @ 1..=VERSION) = found.trim().parse() else {
             let shown: String = found.trim().chars().take(20).collect();
             let reason = format!(
-                "version {shown:?} is not supported; this tool reads version {VERSION}, so run the seed again"
+                "version {shown:?} is not supported; this tool reads versions 1 to {VERSION}, so use the release that wrote the directory"
             );
             return Err(file.malformed(1, reason));
-        }
+        };
+        dir.version = version;
         Ok(dir)
+    }
+
+    /// Fails if the simulator cannot run the saved scenario.
+    pub fn require_runnable(&self) -> Result<(), Error> {
+        if self.version == 1 {
+            let reason = "a run directory of version 1 opens only in `report`; to run it, build the commit in its file `revision`";
+            return Err(Error::file(&self.path, reason));
+        }
+        Ok(())
     }
 
     pub fn file(&self, name: &str) -> Result<File, Error> {
@@ -191,7 +208,15 @@ impl RunDir {
     pub fn scenario<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let file = self.file(SCENARIO)?;
         let text = file.text()?;
-        toml::from_str(text).map_err(|error| {
+        let scenario = if self.version == 1 {
+            toml::from_str(text).and_then(|mut table| {
+                version_1::upgrade_scenario(&mut table);
+                table.try_into()
+            })
+        } else {
+            toml::from_str(text)
+        };
+        scenario.map_err(|error| {
             let at = error.span().map_or(0, |span| span.start).min(text.len());
             file.malformed(line_of(&text.as_bytes()[..at]), error.message())
         })
@@ -199,12 +224,15 @@ impl RunDir {
 
     pub fn outcome(&self) -> Result<Outcome, Error> {
         let file = self.file(OUTCOME)?;
-        let outcome = serde_json::from_slice(&file.bytes);
+        let outcome = parse_json(&file.bytes, self.version, version_1::upgrade_outcome);
         outcome.map_err(|error| file.malformed(error.line().max(1), without_position(&error)))
     }
 
     /// Returns the commit and the hash of the binary that wrote the directory.
     pub fn revision(&self) -> Result<String, Error> {
+        if self.version == 1 && self.file(REVISION).is_err() {
+            return Ok("unknown".into());
+        }
         Ok(self.file(REVISION)?.text()?.trim().to_string())
     }
 
@@ -286,6 +314,20 @@ impl File {
 
 fn line_of(head: &[u8]) -> usize {
     head.iter().filter(|byte| **byte == b'\n').count() + 1
+}
+
+/// Parses an object that this version of its format has stored. `upgrade` converts one of version 1.
+pub(crate) fn parse_json<T: DeserializeOwned>(
+    json: &[u8],
+    version: u32,
+    upgrade: fn(&mut version_1::Object),
+) -> serde_json::Result<T> {
+    if version != 1 {
+        return serde_json::from_slice(json);
+    }
+    let mut object = serde_json::from_slice(json)?;
+    upgrade(&mut object);
+    serde_json::from_value(object.into())
 }
 
 /// Formats a JSON error without its suffix "at line 1 column n", which would be mistaken for a line

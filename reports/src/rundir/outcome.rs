@@ -275,10 +275,13 @@ pub struct Outcome {
     /// Server processes that ended, for any reason: killed by a fault, halted, or stopped.
     pub crashes: u64,
     /// The part of `crashes` that was deliberate: stops by the operator, and exits after SIGTERM.
+    #[serde(default)]
     pub stops: u64,
     /// The part of `crashes` in which a server stopped itself after an error.
+    #[serde(default)]
     pub halts: u64,
     /// The part of `crashes` that left a bare quorum after the fault phase. `faults` omits them.
+    #[serde(default)]
     pub bare_quorum_kills: u64,
     /// Restarts after which the server recovered its state from disk.
     pub recoveries: u64,
@@ -311,6 +314,7 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub required_probes: Vec<String>,
     /// Messages delivered to servers, by type.
+    #[serde(default)]
     pub messages: BTreeMap<String, u64>,
     /// The assertions that the run has declared or evaluated, by message.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -329,6 +333,7 @@ pub struct Outcome {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<String>,
     /// Duration of the set-up, which precedes the phases of the scenario, in virtual time.
+    #[serde(default)]
     pub setup_ns: u64,
     #[serde(default, skip_serializing_if = "PlanWaits::is_empty")]
     pub waits: PlanWaits,
@@ -346,12 +351,14 @@ pub struct Outcome {
     pub system: Option<SystemFile>,
     #[serde(default, skip_serializing_if = "MachineNames::is_empty")]
     pub names: MachineNames,
-    /// The simulator binary that can replay the run.
+    /// The simulator binary that can replay the run. It may be empty in version 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
     /// CPU time of the run and of its repetitions; not a function of the scenario.
+    #[serde(default)]
     pub cpu_ns: u64,
     /// The part of `cpu_ns` spent in the checker.
+    #[serde(default)]
     pub checker_ns: u64,
     /// The part of `cpu_ns` spent in the processes of each machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

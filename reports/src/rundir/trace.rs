@@ -49,6 +49,7 @@ pub enum TraceKind {
     /// The process exited. Number of the process.
     Exit,
     /// The simulator killed the process. Number of the process.
+    #[strum(to_string = "kill", serialize = "crash")]
     Kill,
     /// The machine lost power. Number of the process.
     #[strum(serialize = "power-cut")]

@@ -5,7 +5,6 @@ mod subjects;
 
 use crate::meaning::meaning;
 use crate::record::client_records::client_record;
-use crate::scenario::Timing;
 use crate::system::Gamekeeper;
 use gamekeeper_checker::history::{self, ReadError};
 use gamekeeper_reports::rundir::{Error, File, RunDir, ServerEvent};
@@ -56,6 +55,14 @@ impl Interpreter for Gamekeeper {
         #[derive(serde::Deserialize)]
         struct Scenario {
             timing: Option<Timing>,
+        }
+        /// The keys that the run directories of all versions have.
+        #[derive(serde::Deserialize)]
+        struct Timing {
+            tick_ms: u64,
+            init_limit: u64,
+            sync_limit: u64,
+            session_timeout_ms: u64,
         }
         Ok(dir.scenario::<Scenario>()?.timing.map(|timing| {
             format!(

@@ -1,7 +1,7 @@
 //! `events.jsonl`: the events that Gamekeeper's servers reported.
 
 use gamekeeper_reports::rundir::{self, EntryKind, Role, Statement, Topic};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -15,6 +15,7 @@ pub enum Event {
         last: Zxid,
         accepted: u32,
         current: u32,
+        #[serde(alias = "fitness")]
         condition: DiskCondition,
     },
     Role(Role),
@@ -33,6 +34,7 @@ pub enum Event {
     /// The latest configuration in the log has changed.
     Members {
         since: Zxid,
+        #[serde(alias = "majorities", deserialize_with = "read_members")]
         members: String,
     },
     /// A quorum follows this leader.
@@ -126,6 +128,23 @@ pub enum Event {
     /// version.
     #[serde(other)]
     Other,
+}
+
+/// Reads a configuration as text, or as the lists of voters that some run directories have.
+fn read_members<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Members {
+        Text(String),
+        Majorities(Vec<Vec<u16>>),
+    }
+    Ok(match Members::deserialize(from)? {
+        Members::Text(text) => text,
+        Members::Majorities(lists) => {
+            let lists = Vec::from_iter(lists.iter().map(|ids| format!("{ids:?}")));
+            format!("voters {}", lists.join(" and "))
+        }
+    })
 }
 
 impl Event {
@@ -264,11 +283,14 @@ impl PeerMessage {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskCondition {
+    #[serde(alias = "whole")]
     Intact,
     Empty,
     /// Transactions that were durable are missing.
+    #[serde(alias = "damaged")]
     Corrupt,
     /// Both epoch records are lost.
+    #[serde(alias = "without_promises", alias = "amnesiac")]
     EpochsLost,
 }
 

@@ -17,6 +17,7 @@ mod plan;
 pub(crate) mod profile;
 mod repeated_faults;
 mod sample;
+pub(crate) mod saved;
 mod shrink;
 mod slow_network;
 mod targets;

@@ -17,6 +17,7 @@ mod readme;
 mod recovery_test;
 mod reference;
 mod regressions;
+mod samples;
 mod scenarios;
 mod sim_ci;
 #[cfg(target_os = "linux")]

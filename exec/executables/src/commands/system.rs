@@ -8,6 +8,7 @@ use crate::run::plan::{self, schedule, variation};
 use crate::run::platform;
 use crate::run::properties::properties;
 use crate::run::replay_options::{Recording, ReplayOptions};
+use crate::run::saved;
 use crate::run::scenario::{MinorityOutage, Settings, allow_overtime, clear_faults, params};
 use crate::run::setup::Setups;
 use crate::run::simulation::Simulation;
@@ -344,6 +345,12 @@ fn check_tracing() -> Result<(), String> {
 impl System for Executables {
     type Settings = Settings;
     type Inspection = Inspection;
+
+    const ADDED_KEYS: &str = saved::ADDED_KEYS;
+
+    fn upgrade(&self, scenario: &mut toml::Table) {
+        saved::upgrade(scenario);
+    }
 
     fn sample(&self, seed: u64) -> Scenario<Settings> {
         let values = self.spec.settings.iter().map(|(name, values)| {

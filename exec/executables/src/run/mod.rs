@@ -3,6 +3,7 @@
 //! | module | role |
 //! |---|---|
 //! | `scenario`, `plan` | what a seed chooses, including its faults |
+//! | `saved` | completes the scenarios of earlier versions |
 //! | `simulation`, `setup`, `attempts` | start a run, with cached set-ups, and repeat it if a loop must yield |
 //! | `phases` | what the run waits for, in which order and for how long |
 //! | `conductor` | the event loop, which connects the parts below |
@@ -40,6 +41,7 @@ pub mod recorded_setup;
 pub mod recorder;
 pub mod replay_options;
 pub mod roles;
+pub mod saved;
 pub mod scenario;
 pub mod setup;
 pub mod simulation;

@@ -619,7 +619,27 @@ fn describe(text: &str, error: &toml::de::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::count_levels;
+    use super::{SystemFile, count_levels};
+
+    /// Only parses the files, because opening them needs their programs and images.
+    #[test]
+    fn system_files_of_c0a5cd42_have_only_known_keys_and_values() {
+        let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../samples");
+        let file = std::fs::File::open(format!("{samples}/c0a5cd42/system-files.tar.gz"));
+        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file.unwrap()));
+        let mut count = 0;
+        for entry in archive.entries().unwrap().map(Result::unwrap) {
+            let path = entry.path().unwrap().into_owned();
+            if path.extension() == Some("toml".as_ref()) {
+                let text = std::io::read_to_string(entry).unwrap();
+                if let Err(error) = toml::from_str::<SystemFile>(&text) {
+                    panic!("{}: {error}", path.display());
+                }
+                count += 1;
+            }
+        }
+        assert_eq!(count, 70);
+    }
 
     #[test]
     fn root_covers_every_spelling_of_a_parent() {

@@ -155,6 +155,7 @@ impl<S, O: SystemOptions> Context<'_, S, O> {
 
     fn read<'a>(&self, dir: Option<&'a Path>) -> anyhow::Result<Option<RecordedRun<'a>>> {
         let read = |dir| {
+            RunDir::open(dir)?.require_runnable()?;
             let outcome = self.simulator.read_own_outcome(dir);
             outcome.map(|outcome| RecordedRun {
                 dir,
@@ -486,7 +487,7 @@ impl Simulator<'_> {
                 dir.display()
             );
         }
-        if outcome.binary != self.name {
+        if outcome.binary != self.name && !outcome.binary.is_empty() {
             bail!(
                 "{}: this run was not recorded by {}; use `{}`",
                 dir.display(),

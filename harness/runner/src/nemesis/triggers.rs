@@ -91,14 +91,16 @@ impl Triggers {
                 continue;
             };
             let kind = kinds.iter_mut().find(|kind| kind.name == trigger.event);
-            let kind = kind.expect("the scenario has been validated");
-            kind.waiting.push(Waiting {
-                planned: planned.clone(),
-                trigger: trigger.clone(),
-                outcome: outcomes.len(),
-                armed_ns: faults_start_ns + planned.at_ms * NS_PER_MS,
-                counted: 0,
-            });
+            // A saved scenario may name an event of an earlier version.
+            if let Some(kind) = kind {
+                kind.waiting.push(Waiting {
+                    planned: planned.clone(),
+                    trigger: trigger.clone(),
+                    outcome: outcomes.len(),
+                    armed_ns: faults_start_ns + planned.at_ms * NS_PER_MS,
+                    counted: 0,
+                });
+            }
             outcomes.push(TriggerOutcome {
                 fault: index,
                 event: trigger.event.clone(),

@@ -7,6 +7,7 @@ use super::check::{
     Problem, Problems, check, check_durations, check_effects, check_events, check_servers,
     check_support,
 };
+use super::saved::add_defaults;
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
 use crate::plan::{Target, Trigger};
@@ -187,6 +188,23 @@ impl ScenarioFile {
         seed: u64,
         intensity_permille: u32,
     ) -> Result<Scenario<S::Settings>, ScenarioError> {
+        let mut saved = self.clone();
+        saved.add_defaults(S::ADDED_KEYS);
+        let file = if saved.is_saved(system) { &saved } else { self };
+        file.generate_rest(system, seed, intensity_permille)
+    }
+
+    fn add_defaults(&mut self, defaults: &str) {
+        let added = add_defaults(&mut self.table, defaults);
+        self.offsets.extend(added.into_iter().map(|key| (key, 0)));
+    }
+
+    fn generate_rest<S: System>(
+        &self,
+        system: &S,
+        seed: u64,
+        intensity_permille: u32,
+    ) -> Result<Scenario<S::Settings>, ScenarioError> {
         let (mut scenario, mut problems) = self.read(system, seed, intensity_permille)?;
         let is_set = |key: &str| self.has_key(key);
         system.adjust(&mut scenario, self, &mut problems);
@@ -217,6 +235,7 @@ impl ScenarioFile {
             written.network.links.clear();
         }
         check_all(system, &written, cluster, &mut problems);
+        check_events(&scenario.plan, &system.event_kinds(), &mut problems);
         check_effects(&scenario, cluster, &mut problems);
         if !self.is_saved(system) {
             check_durations(&scenario.plan, &mut problems);
@@ -302,13 +321,16 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         text.replace("\n[expect]\n\n", "\n")
     }
 
-    /// Reads a file that sets every value. [`System::check_constraints`] is skipped, because the
-    /// file may predate its rules.
+    /// Reads the scenario of a run directory, which an earlier version may have saved.
+    /// [`System::check_constraints`] is skipped, because the file may predate its rules. A trigger
+    /// may name an event that no longer exists, and then never fires.
     pub fn from_toml<S: System<Settings = T>>(
         system: &S,
         text: &str,
     ) -> Result<Scenario<T>, ScenarioError> {
-        let file = ScenarioFile::parse(text)?;
+        let mut file = ScenarioFile::parse(text)?;
+        system.upgrade(&mut file.table);
+        file.add_defaults(S::ADDED_KEYS);
         let seed = file.seed(system)?;
         let intensity = file.intensity_permille(system)?;
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
@@ -376,7 +398,6 @@ fn check_all<S: System>(
 ) {
     check(scenario, problems);
     check_servers(scenario, cluster, problems);
-    check_events(&scenario.plan, &system.event_kinds(), problems);
     system.check(scenario, cluster, problems);
 }
 

@@ -8,6 +8,7 @@ mod check;
 mod file;
 mod print;
 mod sample;
+mod saved;
 mod types;
 mod world;
 
@@ -15,6 +16,7 @@ pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX, similar_names};
 pub use file::{ScenarioError, ScenarioFile};
 pub use print::{binary_name, cargo_command, permille, quoted, replay_flags, replay_line};
 pub use sample::WALL_OFFSET_MS_MAX;
+pub use saved::add_defaults;
 pub use types::{
     ClockSkew, DiskLatency, INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Latency, Link, Network,
     Scenario,
