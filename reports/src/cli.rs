@@ -19,7 +19,7 @@ pub struct RunArguments {
     pub dir: PathBuf,
     /// Write an HTML page with a latency plot and a diagram of servers, clients and messages. It
     /// replaces only the page of a run.
-    #[arg(long, visible_alias = "html", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with_all = ["from", "to", "server", "json"])]
@@ -174,7 +174,7 @@ pub struct MergeArguments {
     #[arg(long, group = "format")]
     github: bool,
     /// Also write DIR/index.html, with a report for each distinct failure.
-    #[arg(long, visible_alias = "html", value_name = "DIR")]
+    #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
 

@@ -165,7 +165,7 @@ impl fmt::Display for SearchSummary {
             0 => Ok(()),
             more => writeln!(
                 f,
-                "           and {more} more, which --html and --json list"
+                "           and {more} more, which the page and --json list"
             ),
         }
     }

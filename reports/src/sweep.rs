@@ -997,7 +997,10 @@ impl SweepSummary {
             writeln!(f, "probes     {}", counts_or_total(&self.probes))?;
         }
         self.print_evaluated(f)?;
-        writeln!(f, "see also   --html DIR or --json, for the full lists")
+        writeln!(
+            f,
+            "see also   --json, or the page of `merge --out DIR`, for the full lists"
+        )
     }
 
     fn print_evaluated(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

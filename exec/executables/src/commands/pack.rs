@@ -25,7 +25,7 @@ pub struct PackArgs {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write the archive to this file (default: RUN.simpack).
-    #[arg(long, alias = "to", value_name = "FILE")]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Pack this file or whole directory, even if it is private or the run has not read it. Can be
     /// repeated.

@@ -58,7 +58,6 @@ fn inputs_are_protected_and_a_pass_after_an_edit_proves_no_fix() {
         2,
         "seed 0 is valid",
     );
-    expect(&dir, "export run --to bug", 0, "--to is now --out");
 
     fs::write(
         dir.join("system.toml"),

@@ -369,10 +369,6 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
         .mut_args(accept_negative_numbers)
         .mut_subcommands(|it| it.mut_args(accept_negative_numbers));
     let parsed = command.try_get_matches_from_mut(std::env::args_os());
-    let name = parsed.as_ref().ok().and_then(|it| it.subcommand_name());
-    if let Some(subcommand) = name.and_then(|name| command.find_subcommand(name)) {
-        warn_of_former_flags(subcommand);
-    }
     let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => simulator.execute::<S, O, E>(&cli, open),
         // `--help` and `--version` are not errors.
@@ -394,21 +390,6 @@ pub fn main<S: System, O: SystemOptions, E: Extension<S, O>>(
 fn accept_negative_numbers(arg: Arg) -> Arg {
     let has_value = arg.get_action().takes_values() && !arg.is_positional();
     arg.allow_negative_numbers(has_value)
-}
-
-/// Prints the current name of each flag that the command line spells with a hidden alias.
-fn warn_of_former_flags(command: &clap::Command) {
-    for flag in command.get_arguments() {
-        for alias in flag.get_aliases().unwrap_or_default() {
-            let former = format!("--{alias}");
-            let mut words = std::env::args_os();
-            if words.any(|word| word.to_string_lossy().split('=').next() == Some(&former))
-                && let Some(current) = flag.get_long()
-            {
-                print_error(&format!("{}: {former} is now --{current}", binary_name()));
-            }
-        }
-    }
 }
 
 impl Simulator<'_> {

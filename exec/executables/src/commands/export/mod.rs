@@ -33,7 +33,7 @@ pub struct ExportArgs {
     #[arg(value_name = "RUN")]
     pub run: PathBuf,
     /// Write to this directory, which must be empty or missing.
-    #[arg(long, alias = "to", value_name = "DIR")]
+    #[arg(long, value_name = "DIR")]
     out: PathBuf,
     /// Write only the states with these numbers, such as 2,3 (default: all).
     #[arg(long, value_name = "N", value_delimiter = ',')]
