@@ -1,6 +1,8 @@
 //! The subcommand `amplify`.
 
-use super::{FailureArgs, RUNS, default_jobs, number_in, parse_budget, prepare_scenario_file, put};
+use super::failure::{FailureArgs, prepare_scenario_file};
+use super::values::{default_jobs, number_in, parse_budget};
+use super::{RUNS, put};
 use crate::amplify::{Amplified, Found, MEASURED_SEEDS, Options, Rate, amplify};
 use crate::scenario::quoted;
 use crate::{System, build_info, sweep};
