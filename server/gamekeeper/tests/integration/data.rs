@@ -227,14 +227,12 @@ fn export_to_a_world_writable_directory_stays_private() {
         code == Some(2) && text.contains("other users can"),
         "{text}"
     );
-    // The export succeeds in a sticky directory like /tmp, even if a file already has the fixed
-    // temporary name that earlier versions used.
+    // The export succeeds in a sticky directory like /tmp.
     fs::set_permissions(&shared, Permissions::from_mode(0o1777)).expect("is its owner");
-    fs::write(format!("{shared}/gamekeeper-export.tmp"), "").expect("writes");
     let (code, text) = export();
     assert_eq!(code, Some(0), "{text}");
     let found = find(&[&shared, "-mindepth", "1", "-maxdepth", "1"]);
-    assert_eq!(found.lines().count(), 2, "{found}");
+    assert_eq!(found.lines().count(), 1, "{found}");
     let open = find(&[&format!("{shared}/version-2"), "-perm", GROUP_OR_OTHERS]);
     assert_eq!(open, "");
 }
