@@ -41,7 +41,7 @@ impl FeatureLevel {
     }
 
     /// The inverse of [`FeatureLevel::snapshot_version`]. The versions before that of the first
-    /// level were never published, and have no level.
+    /// level are older than feature levels, and have none.
     pub fn of_snapshot_version(version: u32) -> Option<FeatureLevel> {
         let level = FeatureLevel(version.saturating_sub(2));
         (level >= FeatureLevel::FIRST).then_some(level)

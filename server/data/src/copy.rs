@@ -8,8 +8,8 @@ use gamekeeper_config::ZooCfg;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
-    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, check_complete, check_format,
-    needs_whole_file, read_file,
+    FileContent, HEADERS_BYTES_MAX, MissingFile, StoreConfig, StoreError, check_complete,
+    check_format, needs_whole_file, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
 use gamekeeper_directory::{self as directory, names};
@@ -57,6 +57,12 @@ impl Drop for TempDir {
     }
 }
 
+/// The files of a server's directories, copied into one.
+pub struct PrivateCopy {
+    pub dir: TempDir,
+    unreadable_bytes: u64,
+}
+
 /// The directories that hold the files of one Gamekeeper server.
 pub struct StoreDirs {
     pub dir: PathBuf,
@@ -87,7 +93,7 @@ impl StoreDirs {
     }
 
     /// Like `all_files`, without those that a repair has set aside.
-    fn files(&self) -> BTreeMap<String, PathBuf> {
+    pub(super) fn files(&self) -> BTreeMap<String, PathBuf> {
         let mut files = self.all_files();
         files.retain(|name, _| !names::is_set_aside(name));
         files
@@ -129,21 +135,28 @@ impl StoreDirs {
         check_complete(&names, |name, length| read_start(&paths[name], length))
     }
 
-    /// Rejects the file formats of another release. Call this before any check that
-    /// could take the files for corrupt or misplaced.
-    pub fn check_formats(&self) -> anyhow::Result<()> {
+    /// Describes a file of an earlier format, if there is one, and rejects those of a later release. Call
+    /// this before any check that could take the files for corrupt or misplaced.
+    pub fn find_earlier_format(&self) -> anyhow::Result<Option<anyhow::Error>> {
+        let mut earlier = None;
         for (name, path) in &self.files() {
             let mut bytes = read_start(path, HEADERS_BYTES_MAX);
             if needs_whole_file(&bytes) {
                 bytes = read_start(path, usize::MAX);
             }
-            check_format(name, &bytes)
-                .map_err(|error| at(path.parent().unwrap_or(&self.dir), error))?;
+            let dir = path.parent().unwrap_or(&self.dir);
+            match check_format(name, &bytes) {
+                Ok(()) => {}
+                Err(error @ StoreError::EarlierFormat { .. }) => {
+                    earlier.get_or_insert_with(|| at(dir, error));
+                }
+                Err(error) => return Err(at(dir, error)),
+            }
         }
-        Ok(())
+        Ok(earlier)
     }
 
-    /// Reads a temporary copy of the files, created in `within`.
+    /// Reads a temporary copy of the files, created in `within`. They must have the current format.
     pub async fn read_copy(
         &self,
         config: StoreConfig,
@@ -151,9 +164,24 @@ impl StoreDirs {
         prefix: &str,
         options: ReadOptions,
     ) -> anyhow::Result<ServerData> {
-        self.check_formats()?;
+        if let Some(earlier) = self.find_earlier_format()? {
+            return Err(earlier);
+        }
+        let checked = directory::check_log(&self.dir, self.log_dir.as_deref());
+        let copy = self.copy_checked(checked, within, prefix, options)?;
+        self.read_copied(copy, config, options).await
+    }
+
+    /// Copies the files into `within`. `checked` says whether they belong together.
+    pub(super) fn copy_checked(
+        &self,
+        checked: io::Result<()>,
+        within: &Path,
+        prefix: &str,
+        options: ReadOptions,
+    ) -> anyhow::Result<PrivateCopy> {
         let dir = &self.dir;
-        match directory::check_log(dir, self.log_dir.as_deref()) {
+        match checked {
             Err(error) if options.accept_loss && error.kind() == io::ErrorKind::InvalidData => {
                 warn!(
                     %error,
@@ -163,13 +191,22 @@ impl StoreDirs {
             }
             checked => checked.map_err(|error| at(dir, error))?,
         }
-        let copy = self.copy(within, prefix, options);
-        let (copy, unreadable) = copy.map_err(|error| {
+        self.copy(within, prefix, options).map_err(|error| {
             let to = within.display();
             at(dir, format!("cannot copy the files to {to}: {error}"))
-        })?;
+        })
+    }
+
+    /// Recovers a copy of these directories, and applies its log.
+    pub(super) async fn read_copied(
+        &self,
+        copy: PrivateCopy,
+        config: StoreConfig,
+        options: ReadOptions,
+    ) -> anyhow::Result<ServerData> {
+        let dir = &self.dir;
         let copied = StoreDirs {
-            dir: copy.path().into(),
+            dir: copy.dir.path().into(),
             log_dir: None,
         };
         let bound = options.until.map(|until| {
@@ -177,8 +214,8 @@ impl StoreDirs {
             copied.remove_snapshots_after(bound).map(|()| bound)
         });
         let bound = bound.transpose().map_err(|error| at(dir, error))?;
-        let mut data = store::read(copy.path(), config, bound, options).await?;
-        data.is_partial |= unreadable > 0;
+        let mut data = store::read(&copied.dir, config, bound, options).await?;
+        data.is_partial |= copy.unreadable_bytes > 0;
         if data.database.last_zxid() == Zxid::ZERO {
             let hint = match bound {
                 Some(_) => "choose a later point",
@@ -231,18 +268,18 @@ impl StoreDirs {
     }
 
     /// Copies the files, and counts their unreadable bytes. The copy is crash-consistent.
-    fn copy(
-        &self,
-        within: &Path,
-        prefix: &str,
-        options: ReadOptions,
-    ) -> io::Result<(TempDir, u64)> {
+    fn copy(&self, within: &Path, prefix: &str, options: ReadOptions) -> io::Result<PrivateCopy> {
         self.check_space(within)?;
         for tries in 1.. {
-            let to = TempDir::create(within, prefix)?;
-            match self.copy_once(to.path(), options) {
+            let dir = TempDir::create(within, prefix)?;
+            match self.copy_once(dir.path(), options) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries < COPIES_MAX => {}
-                done => return done.map(|unreadable| (to, unreadable)),
+                done => {
+                    return done.map(|unreadable_bytes| PrivateCopy {
+                        dir,
+                        unreadable_bytes,
+                    });
+                }
             }
         }
         unreachable!("the loop returns")

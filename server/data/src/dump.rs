@@ -2,6 +2,7 @@
 
 use super::zookeeper::{self, Snapshot};
 use crate::at;
+use crate::earlier_formats::upgrade_snapshot;
 use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::base::text::escape;
@@ -20,7 +21,7 @@ use std::path::Path;
 pub fn dump(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let bytes = fs::read(path).map_err(|error| at(path, error))?;
-    let own = read_file(&name, &Bytes::from(bytes));
+    let own = read_file(&name, &upgrade_snapshot(&name, Bytes::from(bytes)));
     let lines: Vec<String> = match own {
         Some(FileContent::Log(entries)) => {
             let lines: Result<_, _> = entries

@@ -4,7 +4,10 @@ use super::copy::{StoreDirs, TempDir, read_start};
 use super::owner::{become_owner_of, find_foreign_link, is_inside, roots};
 use super::store::ServerData;
 use super::until::{Until, format_time};
-use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
+use super::{
+    APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, earlier_formats, require_data,
+    zookeeper,
+};
 use anyhow::bail;
 use bytes::Bytes;
 use gamekeeper_config::{ZooCfg, own_dir};
@@ -53,7 +56,8 @@ pub enum Freshness {
     Unknown(String),
 }
 
-/// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
+/// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running, and its
+/// files may have an earlier format.
 ///
 /// With `accept_loss`, the log is exported up to the first record that is corrupt or cannot be
 /// applied, and a log whose id does not match the data directory is accepted. Data that
@@ -90,7 +94,7 @@ pub async fn export(
     // Query the server first, so that the copy is at least as recent as its response.
     let freshness = assess_freshness(cfg).await;
     let dirs = StoreDirs::of(cfg);
-    let read = || dirs.read_copy(config, to, EXPORT_COPY, options);
+    let read = || earlier_formats::read_copy(&dirs, config, to, EXPORT_COPY, options);
     let mut data = match freshness {
         // A log that is read up to a corrupt record never catches up.
         Freshness::Current(applied) if !options.accept_loss => read_running(applied, read).await?,

@@ -5,6 +5,7 @@
 
 mod copy;
 mod dump;
+mod earlier_formats;
 mod export;
 mod history;
 mod owner;
@@ -103,12 +104,13 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
     StoreDirs::of(cfg).has_data()
 }
 
-/// Rejects directories with the file formats of another release. Changes nothing.
+/// Describes a file of an earlier format, which only [`export`] and [`import`] read, and rejects the
+/// formats of a later release. Changes nothing.
 ///
 /// Call this before anything else reads, locks or changes the directories. Other functions could
 /// take such files for corrupt ones, or for an unfinished import that they may delete.
-pub fn check_formats(cfg: &ZooCfg) -> anyhow::Result<()> {
-    StoreDirs::of(cfg).check_formats()
+pub fn find_earlier_format(cfg: &ZooCfg) -> anyhow::Result<Option<anyhow::Error>> {
+    StoreDirs::of(cfg).find_earlier_format()
 }
 
 /// Checks that every file that recovery needs is present. Changes nothing.
@@ -472,9 +474,7 @@ async fn read_store(
     } else {
         std::env::temp_dir()
     };
-    let data = dirs
-        .read_copy(config, &within, SNAPSHOT_COPY, options)
-        .await?;
+    let data = earlier_formats::read_copy(dirs, config, &within, SNAPSHOT_COPY, options).await?;
     let last = data.database.last_zxid();
     let zxid = Zxid::new(epoch_of_import(cfg, data.accepted), last.counter());
     let database = database_of(State::from(&data.database), zxid);

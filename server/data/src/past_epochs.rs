@@ -4,6 +4,7 @@
 //! tokens, so an import must begin above them.
 
 use crate::copy::open_without_waiting;
+use crate::earlier_formats::upgrade_epochs;
 use crate::owner::{find_foreign_link, roots};
 use crate::zookeeper;
 use anyhow::{anyhow, ensure};
@@ -130,7 +131,7 @@ fn read_record(dir: &Path, files: &BTreeSet<PathBuf>) -> anyhow::Result<Epoch> {
     if find(EPOCH_A).or(find(EPOCH_B)).is_none() {
         return Ok(Epoch::ZERO);
     }
-    read_epochs(|name| read(find(name)?).ok())
+    read_epochs(|name| read(find(name)?).ok().map(upgrade_epochs))
         .iter()
         .map(|record| {
             let epoch = record.accepted.max(record.current);

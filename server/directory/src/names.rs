@@ -84,7 +84,7 @@ pub(crate) fn is_id_file(name: &str) -> bool {
 }
 
 /// False for unfinished files and for an operator's files, such as `log.1.json` or `mark.bak`.
-pub(crate) fn is_finished_store_file(name: &str) -> bool {
+pub fn is_finished_store_file(name: &str) -> bool {
     let prefixes = [SEGMENT_PREFIX, SNAPSHOT_PREFIX, EPOCH_PREFIX];
     let numbers = match name.strip_prefix(MARK) {
         Some("") => return true,

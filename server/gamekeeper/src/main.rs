@@ -4,6 +4,7 @@
 
 mod audit;
 mod backup;
+mod conversion;
 mod initialize;
 mod kerberos;
 mod own_address;
@@ -217,13 +218,15 @@ fn main() -> ExitCode {
 }
 
 /// Reads the configuration, or takes the default one, and rejects the data directories of another
-/// release. Every command that uses the directories gets its configuration here.
+/// release. Every command that uses the directories gets its configuration here, except `export`.
 fn load(path: Option<&Path>, diagnostics: &mut Diagnostics) -> anyhow::Result<ZooCfg> {
     let cfg = match path {
         Some(path) => ZooCfg::read(path, diagnostics)?,
         None => ZooCfg::without_file(),
     };
-    data::check_formats(&cfg)?;
+    if let Some(earlier) = data::find_earlier_format(&cfg)? {
+        bail!("{earlier}. {}", conversion::describe_steps(&cfg)?);
+    }
     Ok(cfg)
 }
 
@@ -247,7 +250,9 @@ async fn execute(command: &Command) -> anyhow::Result<ExitCode> {
             takeover::undo(&read(config)?, *accept_loss)?
         }),
         Command::Export(export) => {
-            let cfg = read(&export.config)?;
+            let cfg = ZooCfg::read(&export.config, &mut Diagnostics::default())?;
+            // This rejects a later format. The export reads the earlier ones.
+            data::find_earlier_format(&cfg)?;
             print_line(&export.run(&cfg, store(&cfg)).await?);
         }
         Command::Recover {

@@ -187,10 +187,10 @@ pub enum StoreError {
         supported: u32,
     },
     #[error(
-        "{file} has format version {found}, which was never published; nothing was changed. Run \
-         `gamekeeper export` with the build that wrote it, and import the result into empty directories"
+        "{file} has format version {found}, which only `gamekeeper export` and `gamekeeper import` read; nothing \
+         was changed"
     )]
-    UnpublishedFormat { file: String, found: u32 },
+    EarlierFormat { file: String, found: u32 },
     #[error(
         "the data directory is at feature level {level}, but this release supports only levels up to \
          {level_max}; no data was changed. Do not delete the directory: start the release that wrote it"
@@ -207,9 +207,7 @@ impl StoreError {
             StoreError::Disk(..) => HaltKind::Disk,
             StoreError::NotListed => HaltKind::DiskResult,
             StoreError::Denied(_) => HaltKind::Operator,
-            StoreError::UnknownFormat { .. } | StoreError::UnpublishedFormat { .. } => {
-                HaltKind::Format
-            }
+            StoreError::UnknownFormat { .. } | StoreError::EarlierFormat { .. } => HaltKind::Format,
             StoreError::UnknownLevel { .. } => HaltKind::FeatureLevel,
         }
     }

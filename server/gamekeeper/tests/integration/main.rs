@@ -25,6 +25,7 @@ mod reconfig;
 mod recover;
 mod restore;
 mod restored_locks;
+mod samples;
 mod storage;
 mod takeover;
 mod tls;

@@ -224,10 +224,16 @@ fn write_fixtures() {
     }
 }
 
-/// Lets `change` edit the directory of a stopped server, and asserts that every command that reads
-/// the directory fails with `expected` and changes no file. A takeover is configured, and has data
+#[derive(PartialEq)]
+enum Format {
+    Earlier,
+    Later,
+}
+
+/// Lets `change` edit the directory of a stopped server, and asserts that every command that cannot
+/// read its format fails with `expected` and changes no file. A takeover is configured, and has data
 /// to import.
-fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
+fn assert_rejected_untouched(format: Format, expected: &str, change: impl FnOnce(&str)) {
     let lines = format!(
         "standaloneEnabled=false\nserver.1={}:{}",
         free_addr(),
@@ -263,6 +269,10 @@ fn assert_rejected_untouched(expected: &str, change: impl FnOnce(&str)) {
         &["export", &cfg, "--to", &export, "--accept-loss"],
         &["import", &other.cfg(), "--from", &dir, "--accept-loss"],
     ] {
+        if format == Format::Earlier && command.iter().any(|word| ["--to", "--from"].contains(word))
+        {
+            continue;
+        }
         let (code, text) = run(command);
         assert!(
             code != Some(0) && text.contains(expected),
@@ -286,7 +296,7 @@ fn set_format(file: &str, format: u8, length: usize) {
 
 #[test]
 fn a_file_of_a_later_release_is_rejected_untouched() {
-    assert_rejected_untouched("format version 99", |dir| {
+    assert_rejected_untouched(Format::Later, "format version 99", |dir| {
         set_format(&format!("{dir}/epoch.b"), 99, 124)
     });
 }
@@ -294,8 +304,8 @@ fn a_file_of_a_later_release_is_rejected_untouched() {
 #[test]
 fn earlier_formats_are_rejected_untouched() {
     for (format, length) in [(1, 40), (2, 52), (3, 124)] {
-        let expected = format!("format version {format}, which was never published");
-        assert_rejected_untouched(&expected, |dir| {
+        let expected = format!("format version {format}, which only `gamekeeper export`");
+        assert_rejected_untouched(Format::Earlier, &expected, |dir| {
             set_format(&format!("{dir}/epoch.a"), format, length);
             set_format(&format!("{dir}/epoch.b"), format, length);
         });
@@ -327,8 +337,9 @@ fn snapshot_file(version: u32) -> Vec<u8> {
 fn earlier_snapshot_versions_are_rejected_untouched() {
     let name = "snap.0000000000000000.0000000000000001";
     for version in [1, 2] {
-        let expected = format!("{name} has format version {version}, which was never published");
-        assert_rejected_untouched(&expected, |dir| {
+        let expected =
+            format!("{name} has format version {version}, which only `gamekeeper export`");
+        assert_rejected_untouched(Format::Earlier, &expected, |dir| {
             fs::write(format!("{dir}/{name}"), snapshot_file(version)).expect("writes");
         });
     }
