@@ -1,5 +1,6 @@
 //! Reads the scenarios that earlier versions have saved.
 
+use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::scenario::add_defaults;
 use gamekeeper_runner::toml::{Table, Value, toml};
 use serde::Deserialize;
@@ -46,6 +47,7 @@ pub(crate) fn upgrade(saved: &mut Table) {
         let applied = profile.clone();
         saved.entry("applied").or_insert(applied.into());
     }
+    list_servers_of_previous_release(saved);
     let mut triggered = take_aimed_faults(saved);
     triggered.extend(take_aims_of_actions(saved));
     let faults_ms = saved
@@ -56,6 +58,21 @@ pub(crate) fn upgrade(saved: &mut Table) {
         triggered.retain(|fault| fault.at_ms.saturating_add(fault.delay_ms) < faults_ms);
         plan.extend(triggered.into_iter().map(TriggeredFault::into_value));
         plan.sort_by_key(|planned| planned.get("at_ms").and_then(Value::as_integer));
+    }
+}
+
+/// Converts `operator.previous_release` if it is a switch for all servers.
+fn list_servers_of_previous_release(saved: &mut Table) {
+    let cluster = saved.get("cluster").cloned();
+    let cluster = cluster.and_then(|cluster| Cluster::deserialize(cluster).ok());
+    let value = saved
+        .get_mut("operator")
+        .and_then(|operator| operator.get_mut("previous_release"));
+    if let (Some(cluster), Some(value)) = (cluster, value)
+        && let Some(has_all) = value.as_bool()
+    {
+        let count = if has_all { cluster.servers() } else { 0 };
+        *value = Vec::from_iter(1..=i64::from(count)).into();
     }
 }
 

@@ -13,8 +13,8 @@ use tempfile::TempDir;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../samples");
 /// The commits whose run directories and results have version 2.
-const VERSION_2: [&str; 1] = ["c0a5cd42"];
-const COMMITS: [&str; 2] = ["ef6d2cd5", VERSION_2[0]];
+const VERSION_2: [&str; 2] = ["5e427036", "c0a5cd42"];
+const COMMITS: [&str; 3] = ["ef6d2cd5", VERSION_2[0], VERSION_2[1]];
 
 /// Runs `sim` in `dir`, with `@` for the directory of the samples. Returns all that it has printed.
 fn sim(dir: &TempDir, args: &str, codes: &[i32]) -> String {
@@ -91,7 +91,7 @@ fn results_are_merged_with_the_pages_of_their_failures() {
 #[test]
 fn diff_pairs_the_runs_of_all_versions() {
     let dir = TempDir::new().unwrap();
-    for (commit, changed) in COMMITS.into_iter().zip([2, 0]) {
+    for (commit, changed) in COMMITS.into_iter().zip([2, 2, 0]) {
         let diff = format!("diff @/{commit}/sim @/c0a5cd42/sim --json");
         let difference = parse_first_line(&sim(&dir, &diff, &[changed.min(1)]));
         assert_eq!(difference["in_both"], 2, "{commit}");
@@ -121,7 +121,7 @@ fn version_2_is_replayed_and_version_1_says_why_not() {
 #[ignore = "slow: cargo test --workspace -- --ignored version_2_is_shrunk_and_amplified"]
 fn version_2_is_shrunk_and_amplified() {
     let dir = TempDir::new().unwrap();
-    let run = "@/c0a5cd42/sim/seed-1-rollback";
+    let run = "@/5e427036/sim/seed-1-rollback";
     sim(
         &dir,
         &format!("shrink {run} --runs 2 --out small.toml"),
@@ -182,8 +182,27 @@ fn no_value_of_a_saved_scenario_is_generated() {
 }
 
 #[test]
+fn oldest_scenario_has_none_of_the_later_features() {
+    let scenario = read_saved(&read_failing_scenario("5e427036"));
+    let settings = scenario.settings;
+    assert!(!settings.capped_backoff && !settings.faults_wait);
+    assert!(!scenario.network.silent_half_open);
+    assert_eq!(settings.peer_links.bytes_per_s, 0);
+    assert_eq!(settings.sizes.transfer_chunks, 1);
+    assert_eq!(settings.sizes.close_bytes_max, 512 << 10);
+}
+
+#[test]
+fn switch_for_the_previous_release_means_all_servers() {
+    let text = read_failing_scenario("5e427036")
+        .replace("previous_release = false", "previous_release = true")
+        .replace("spares = 0", "spares = 1");
+    assert_eq!(read_saved(&text).settings.operator.previous_release, [1, 2]);
+}
+
+#[test]
 fn aimed_faults_become_triggers() {
-    let mut saved: Table = toml::from_str(&read_failing_scenario("c0a5cd42")).unwrap();
+    let mut saved: Table = toml::from_str(&read_failing_scenario("5e427036")).unwrap();
     let former = toml::toml! {
         profile = ["blips"]
         plan = []

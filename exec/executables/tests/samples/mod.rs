@@ -13,9 +13,9 @@ use tempfile::TempDir;
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../samples");
 const SYSTEM: &str = "--system @/inputs/stale-read.toml";
-/// The commits whose run directories have version 2.
-const VERSION_2: [&str; 1] = ["c0a5cd42"];
-const COMMITS: [&str; 2] = ["ef6d2cd5", VERSION_2[0]];
+/// The commits whose run directories have version 2. Their packs have the versions 1 and 2.
+const VERSION_2: [&str; 2] = ["5e427036", "c0a5cd42"];
+const COMMITS: [&str; 3] = ["ef6d2cd5", VERSION_2[0], VERSION_2[1]];
 const VERDICT: &str = "verdict    invalid: linearizability";
 
 /// Runs `sim-exec` with `@` for the directory of the samples. Returns its standard output.
@@ -84,12 +84,11 @@ fn version_2_is_replayed() {
     if open_system().is_none() {
         return;
     }
-    for commit in VERSION_2 {
-        let run = format!("@/{commit}/sim-exec/seed-1");
-        for args in [format!("{run} {SYSTEM}"), format!("{run}.simpack")] {
-            let printed = sim_exec(&format!("replay {args}"), &[1]);
-            assert!(printed.contains(VERDICT), "{args}: {printed}");
-        }
+    let directories = VERSION_2.map(|commit| format!("@/{commit}/sim-exec/seed-1 {SYSTEM}"));
+    let pack = "@/c0a5cd42/sim-exec/seed-1.simpack".into();
+    for run in directories.into_iter().chain([pack]) {
+        let printed = sim_exec(&format!("replay {run}"), &[1]);
+        assert!(printed.contains(VERDICT), "{run}: {printed}");
     }
 }
 
@@ -99,7 +98,7 @@ fn version_2_is_shrunk_and_amplified() {
     if open_system().is_none() {
         return;
     }
-    let run = format!("@/c0a5cd42/sim-exec/seed-1 {SYSTEM}");
+    let run = format!("@/5e427036/sim-exec/seed-1 {SYSTEM}");
     let printed = sim_exec(&format!("shrink {run} --runs 2"), &[0]);
     assert!(printed.contains(VERDICT), "{printed}");
     sim_exec(&format!("amplify {run} --budget 1s"), &[0, 3]);
@@ -124,8 +123,9 @@ fn no_value_of_a_saved_scenario_is_generated() {
     let Some(system) = open_system() else {
         return;
     };
-    let text = read("c0a5cd42", "scenario.toml");
+    let text = read("5e427036", "scenario.toml");
     let scenario = Scenario::from_toml(&system, &text).unwrap();
+    assert!(!scenario.settings.pauses_interrupt && !scenario.settings.tcp_backoff);
     for seed in 2..12 {
         let text = text.replacen("seed = 1\n", &format!("seed = {seed}\n"), 1);
         let expected = Scenario {

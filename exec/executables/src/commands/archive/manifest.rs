@@ -11,8 +11,6 @@ use std::path::PathBuf;
 /// `I` is an image, or a reference to one.
 #[derive(Serialize, Deserialize)]
 pub struct Manifest<I> {
-    /// Version 1 lacks this key.
-    #[serde(default = "BTreeMap::new")]
     pub images: BTreeMap<String, I>,
     system: Text,
     paths: Vec<(Text, Option<Entry>)>,

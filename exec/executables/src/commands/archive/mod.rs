@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 /// The name contains the version of the format.
 const MANIFEST: &str = "manifest-2.json";
-const MANIFEST_1: &str = "manifest-1.json";
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 const CONTENTS: &str = "contents/";
 /// Higher levels take several times as long, and save little.
@@ -157,7 +156,7 @@ fn name_of(entry: &tar::Entry<'_, impl Read>) -> String {
 
 fn read_manifest(entry: tar::Entry<'_, impl Read>) -> Result<String, String> {
     let name = name_of(&entry);
-    if name != MANIFEST && name != MANIFEST_1 {
+    if name != MANIFEST {
         return Err(format!(
             "the archive has `{name}` instead of `{MANIFEST}`; use the version of sim-exec that has packed it"
         ));
