@@ -127,9 +127,8 @@ impl Internals for Server {
 
     fn passes(&self, probe: HealthProbe, now: Now) -> bool {
         match probe {
-            HealthProbe::Srvr => {
-                self.zab().is_some_and(Zab::is_client_port_open) && self.mode().is_some()
-            }
+            HealthProbe::Port => self.zab().is_some_and(Zab::is_client_port_open),
+            HealthProbe::Srvr => self.passes(HealthProbe::Port, now) && self.mode().is_some(),
             HealthProbe::Readyz => self.readiness(now).is_ok(),
         }
     }

@@ -8,7 +8,7 @@
 //! | The run | [`committed_log`], [`sessions`], [`progress`], [`health`], [`stalled`], [`causes`] |
 //! | An ensemble | [`ensembles`], [`replicas`], [`removals`] |
 //! | A server | [`servers`], [`disk`], [`closes`] |
-//! | A [`process`] | [`links`], [`connections`], [`client_sockets`], [`peer_sockets`], [`synchronisation`], [`stalls`] |
+//! | A [`process`] | [`links`], [`connections`], [`client_sockets`], [`peer_sockets`], [`synchronisation`], [`stalls`], [`rollout`] |
 
 pub mod acl;
 pub mod causes;
@@ -41,6 +41,7 @@ pub mod replica_data;
 pub mod replicas;
 pub mod retention;
 mod retransmission;
+pub mod rollout;
 pub mod servers;
 pub mod sessions;
 pub mod snapshot_format;

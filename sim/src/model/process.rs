@@ -7,6 +7,7 @@ use super::internals::ServiceState;
 use super::links::Links;
 use super::observation::{Fact, Observation, Step};
 use super::peer_sockets::PeerSockets;
+use super::rollout::{FirstDials, Rollout};
 use super::stalls::Stalls;
 use super::synchronisation::Synchronisation;
 use super::views::{DiskView, ProcessSetup};
@@ -38,6 +39,7 @@ pub struct Process {
     pub stalls: Stalls,
     pub pauses: Pauses,
     pub rollout: Rollout,
+    pub(super) first_dials: FirstDials,
     pub reported: Reported,
     pub last_step: LastStep,
     /// The current second, and the inputs handled in it.
@@ -78,7 +80,6 @@ pub struct LastStep {
     /// The time on the server's clock, and the true time.
     pub at: Mono,
     pub at_ns: u64,
-    pub serves: bool,
     pub service: ServiceState,
     pub charges: Usage,
 }
@@ -112,16 +113,6 @@ impl Pauses {
             self.ended_ns.push(began_ns..now_ns);
         }
     }
-}
-
-/// How far a process has come in the eyes of a rollout that waits for it.
-#[derive(Clone, Copy, Default)]
-pub struct Rollout {
-    /// The health probe that has yet to pass.
-    pub awaited: Option<HealthProbe>,
-    /// The process has logged a joint configuration.
-    pub is_being_admitted: bool,
-    pub has_passed_probe: bool,
 }
 
 impl Process {
@@ -168,6 +159,9 @@ impl Process {
         self.peer_sockets.apply(seen);
         self.io.apply(seen);
         self.sync.apply(seen);
+        if self.rollout.awaited == Some(HealthProbe::Port) {
+            self.first_dials.apply(seen, &self.links);
+        }
         match seen.fact {
             Fact::StepEnded(step) => self.end_step(seen.at_ns, step),
             Fact::Polled { steps } => {
@@ -199,22 +193,12 @@ impl Process {
         self.last_step = LastStep {
             at: step.now.mono,
             at_ns,
-            serves: server.role().serves(),
             service: server.service_state(),
             charges: self.setup().pool.usage(),
         };
         if self.setup().describes_stalls {
             self.stalls.end_step(at_ns, step, &self.links);
         }
-        if let Some(probe) = self.rollout.awaited {
-            self.rollout.is_being_admitted |= self.last_step.serves
-                && server
-                    .logged_configuration()
-                    .is_some_and(Configuration::is_joint);
-            if server.passes(probe, step.now) {
-                self.rollout.awaited = None;
-                self.rollout.has_passed_probe = true;
-            }
-        }
+        self.rollout.end_step(step, &self.first_dials);
     }
 }

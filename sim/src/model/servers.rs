@@ -5,6 +5,7 @@ use super::committed_log::CommittedLog;
 use super::disk::DiskHistory;
 use super::observation::{Fact, Observation};
 use super::process::Process;
+use super::rollout::FirstDials;
 use crate::setup::deployment::Deployment;
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, Limit, Offender, ServerId};
@@ -91,6 +92,17 @@ impl Servers {
                     setup.clone(),
                     replacement.map(|replacement| replacement.probe),
                 );
+                if replacement.is_some() {
+                    let serving = self.iter().filter(|peer| peer.serves()).map(|peer| peer.id);
+                    let sync_limit_ms = setup.config.zab.sync_limit_ms();
+                    self[by.server].process.first_dials =
+                        FirstDials::new(serving.collect(), sync_limit_ms);
+                }
+            }
+            Fact::Exited | Fact::Killed => {
+                for peer in &mut self.all {
+                    peer.process.first_dials.abandon(by.server);
+                }
             }
             Fact::Sent { link, message, .. } => {
                 if let Some(peer) = server.process.links.recent_peer(link) {

@@ -5,7 +5,7 @@ use super::cpu::WorkNs;
 use super::stream::ProcessStream;
 use super::trigger_events::TriggerEvents;
 use crate::model::observation::{BeforeStep, Step};
-use crate::model::process::Rollout;
+use crate::model::rollout::Rollout;
 use crate::setup::cpu_cost::request_cpu_ns;
 use gamekeeper_core::base::{DiskError, Mono, Now};
 use gamekeeper_core::replication::zab::message::Message;

@@ -169,6 +169,8 @@ pub enum Action {
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
 pub enum HealthProbe {
+    /// The client port is open, so `ruok` and a TCP probe succeed.
+    Port,
     /// `srvr` reports a `Mode`, as `zkServer.sh status` requires.
     Srvr,
     /// `/readyz` succeeds.
@@ -176,7 +178,8 @@ pub enum HealthProbe {
 }
 
 impl HealthProbe {
-    pub const ALL: [HealthProbe; 2] = [HealthProbe::Srvr, HealthProbe::Readyz];
+    /// The probes that a voter passes only with its vote, whatever the faults.
+    pub const STRICT: [HealthProbe; 2] = [HealthProbe::Srvr, HealthProbe::Readyz];
 }
 
 impl Action {

@@ -18,6 +18,8 @@ const UPGRADE_PERMILLE: u64 = 400;
 const ROLLOUT_PERMILLE: u64 = 120;
 /// The same share in read-only mode, in which a server can pass `srvr` without a leader.
 const READ_ONLY_ROLLOUT_PERMILLE: u64 = 600;
+/// Share of the operator plans with a rollout that waits only for the client port.
+const PORT_ROLLOUT_PERMILLE: u64 = 150;
 /// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
 /// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
@@ -181,10 +183,15 @@ fn add_rollout(scenario: &mut Scenario) {
         ROLLOUT_PERMILLE
     };
     let faults_ms = scenario.phases.faults_ms.min(MS_MAX);
-    if scenario.cluster.voters < 3 || faults_ms == 0 || !rng.chance(permille) {
+    let waits_for_port = fork(scenario.seed, "port probe").chance(PORT_ROLLOUT_PERMILLE);
+    if scenario.cluster.voters < 3 || faults_ms == 0 || !(rng.chance(permille) || waits_for_port) {
         return;
     }
-    let probe = rng.pick(&HealthProbe::ALL);
+    let probe = if waits_for_port {
+        HealthProbe::Port
+    } else {
+        rng.pick(&HealthProbe::STRICT)
+    };
     let failover = rng.chance(500);
     let plan = &mut scenario.settings.operator.plan;
     plan.push(PlannedAction {

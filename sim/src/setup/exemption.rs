@@ -121,6 +121,9 @@ pub enum Exemption {
     StaleFileUpdated,
     /// The operator starts no empty standalone server while another member is empty.
     OtherMemberEmpty,
+    /// A rollout waits for `/readyz` instead of the client port, because the first dials of the replaced
+    /// server have reached no serving peer.
+    ReplacementCutOff,
     /// The operator wipes a server that has joined a second ensemble.
     OtherEnsembleWiped,
     /// The operator stops the old process of a twin, because the replacement has not joined and has no

@@ -65,7 +65,7 @@ impl ProbeImpliesVote {
             .unwrap_or(self.is_listed);
         let is_awaited = model.process(seen).rollout.awaited.is_some();
         let exemptions = Exemption::StaleRole.when(!is_awaited && !knows_its_role);
-        let passed = HealthProbe::ALL
+        let passed = HealthProbe::STRICT
             .into_iter()
             .find(|probe| step.server.passes(*probe, step.now));
         let found = passed.map(|probe| {

@@ -389,14 +389,12 @@ impl Operator {
                 return rollout.is_being_admitted || rollout.has_passed_probe;
             }
             Step::AwaitProbe(Replacement { server, probe }) => {
-                if !self
-                    .model()
-                    .server(*server)
-                    .process
-                    .rollout
-                    .has_passed_probe
-                {
+                let rollout = self.model().server(*server).process.rollout;
+                if !rollout.has_passed_probe {
                     return false;
+                }
+                if rollout.was_cut_off {
+                    self.report(Fact::Exempted(Exemption::ReplacementCutOff));
                 }
                 self.deploy(|deployment| deployment.replacement = None);
                 self.log(self.host(*server), format_args!("`{probe}` passes"));
