@@ -93,6 +93,12 @@ pub enum Problem {
     )]
     Rejoining,
     #[error(
+        "the ensemble lists this server as a voter, but its data directory is new, so it keeps its client port closed \
+         until a leader has admitted it. Do not stop or replace another server until then. Start any voter that is not \
+         running, without waiting for this one"
+    )]
+    AwaitsAdmission,
+    #[error(
         "the ensemble is at feature level {level}, but this release supports only levels up to {level_max}, so this \
          server cannot join it. Install the release that the other servers run"
     )]

@@ -110,7 +110,11 @@ impl Server {
             None
         };
         let is_fatal = |problem: &Problem| {
-            zab.is_none() || matches!(problem, Problem::Removed | Problem::Rejoining)
+            zab.is_none()
+                || matches!(
+                    problem,
+                    Problem::Removed | Problem::Rejoining | Problem::AwaitsAdmission
+                )
         };
         let why = if self.statistics.disk_full {
             "the disk is full: this server is waiting for free space"

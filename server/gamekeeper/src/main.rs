@@ -772,8 +772,8 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
 
 /// Notifies systemd that the server has started. A server that is still waiting for its peers
 /// counts as started, because an operator who starts the servers in sequence would otherwise wait
-/// forever for the first. A server that has lost data does not count until it has rejoined,
-/// because a rolling restart must wait for it.
+/// forever for the first. A server that has lost data or its disk does not count until it has
+/// rejoined, because a rolling restart must wait for it.
 fn notify_systemd() {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "cannot notify systemd of the start");

@@ -47,7 +47,7 @@ fn check_scenario(path: &Path) {
             let has_diverged = outcome.actions.contains_key("diverge-by-rollback");
             assert!(has_diverged, "{:?}", outcome.skipped);
         }
-        if path.ends_with("rollout-of-empty-disks.toml") {
+        if text.contains("replace-all-disks") {
             let has_begun = outcome.actions.contains_key("replace-all-disks");
             assert!(has_begun, "{:?}", outcome.skipped);
         }

@@ -151,6 +151,18 @@ impl Host {
         fs::write(self.path("conf/zoo.cfg"), text).expect("writes");
     }
 
+    /// Writes a key store, and returns the settings for a TLS port at this address.
+    pub fn secure_port_settings(&self, addr: SocketAddr) -> String {
+        let own = rcgen::generate_simple_self_signed(["localhost".to_string()]).expect("signs");
+        let store = self.path("own.pem");
+        fs::write(&store, own.signing_key.serialize_pem() + &own.cert.pem()).expect("writes");
+        format!(
+            "secureClientPort={}\nssl.keyStore.location={}\nssl.clientAuth=none",
+            addr.port(),
+            store.display()
+        )
+    }
+
     /// Replaces the disk by one that holds only `myid`.
     pub fn wipe(&self) {
         let _absent = fs::remove_dir_all(self.path("data"));
@@ -195,9 +207,14 @@ impl Host {
 
     /// Starts the server. Its log messages go to a new, empty file.
     pub fn start(&self) {
+        self.start_with(|command| command);
+    }
+
+    /// Like [`Host::start`], with a change to the command.
+    pub fn start_with(&self, change: impl FnOnce(&mut Command) -> &mut Command) {
         let log = File::create(self.path("log")).expect("creates");
         let mut command = gamekeeper(&["--log-format", "plain"]);
-        let child = command.arg(self.path("conf/zoo.cfg")).stderr(log).spawn();
+        let child = change(command.arg(self.path("conf/zoo.cfg")).stderr(log)).spawn();
         let previous = self.process.replace(Some(child.expect("starts")));
         assert!(previous.is_none(), "server {} is already running", self.id);
     }

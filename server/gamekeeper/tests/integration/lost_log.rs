@@ -88,15 +88,8 @@ fn without_a_quorum_only_a_member_without_its_log_fails_probes() {
     let all = ensemble();
     let host = &all[0];
     kill_all(&all);
-    let own = rcgen::generate_simple_self_signed(["localhost".to_string()]).expect("signs");
-    let store = host.path("own.pem");
-    fs::write(&store, own.signing_key.serialize_pem() + &own.cert.pem()).expect("writes");
     let secure = free_addr();
-    let tls = format!(
-        "secureClientPort={}\nssl.keyStore.location={}\nssl.clientAuth=none",
-        secure.port(),
-        store.display()
-    );
+    let tls = host.secure_port_settings(secure);
     configure(host, &lines(&all), "wal", &tls);
     rename(host, "wal", "lost");
     host.start();

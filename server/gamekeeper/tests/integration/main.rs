@@ -9,6 +9,7 @@ mod control;
 mod data;
 mod deployment;
 mod divergence;
+mod empty_disk;
 mod floods;
 #[path = "../../../tests/integration/free_addr.rs"]
 mod free_addr;

@@ -58,7 +58,7 @@ impl InitialVoter {
 
 /// The connected servers that belong to an ensemble, including those that exclude this server.
 /// Ensembles that some peer reports as retired do not count.
-fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
+pub(super) fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
     let excluding = local.links.excluded_by.iter().map(|status| &**status);
     local

@@ -3,6 +3,7 @@
 mod addresses;
 pub mod bootstrap;
 mod change;
+pub mod client_port;
 pub mod problems;
 pub mod reconfiguration;
 pub mod repair;

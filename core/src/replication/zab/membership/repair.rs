@@ -109,6 +109,22 @@ pub fn must_rejoin(local: &LocalState) -> bool {
     local.epochs.is_unrepaired() || local.epochs.durable().has_lost_data && !is_restored
 }
 
+/// True if this server is a participant, and its own files do not prove that it is admitted.
+///
+/// The last configuration is no proof, because a new leader may truncate it. A known commit is
+/// not required either, because recovery finds only a lower bound for the commit index.
+pub fn may_need_admission(local: &LocalState) -> bool {
+    // A part of a leader's history may end before this server became a participant.
+    let has_history = local.epochs.current() > Epoch::ZERO && local.configuration().is_some();
+    if !has_history && local.config.file.roles().voters.contains(&local.me()) {
+        return true;
+    }
+    !local
+        .history
+        .possible_configurations()
+        .all(|configuration| is_admitted(local, Some(configuration)))
+}
+
 /// True if there is a configuration, and it has this server's present incarnation wherever it lists
 /// the server as a participant. An observer needs no admission.
 pub fn is_admitted(local: &LocalState, configuration: Option<&Configuration>) -> bool {

@@ -7,6 +7,7 @@ mod invariants;
 mod schedule;
 
 mod boot;
+mod client_port;
 mod disk_faults;
 mod every_order;
 mod every_timing;
