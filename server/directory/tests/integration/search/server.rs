@@ -245,9 +245,9 @@ fn check_renewed(machine: &Machine, before: &Directories, rng: &mut Prng) -> Ver
     check_starts(&mut copy)?;
 
     if before.dirs.are_separate() && !Kind::Segment.select(&copy.disk.listing()).is_empty() {
-        for index in 0..2 {
+        for (index, outdated) in before.ids.iter().enumerate() {
             let mut copy = copy_of(machine, PowerLoss::Drop);
-            directories(&mut copy).ids[index] = before.ids[index].clone();
+            directories(&mut copy).ids[index] = outdated.clone();
             require!(
                 is_refused(&mut copy),
                 "an outdated directory is refused",
