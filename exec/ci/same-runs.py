@@ -58,7 +58,7 @@ QUICK_CASES = [
     "run/*",
 ]
 # These fields of a result describe the build or the real time.
-VOLATILE_FIELDS = ["binary", "checker_ns", "command", "cpu_ns", "machine_cpu_ns", "replay", "revision"]
+VOLATILE_FIELDS = ["binary", "checker_ns", "command", "cpu_ns", "machine_cpu_ns", "origin", "replay", "revision"]
 CALL_LINE = re.compile(rb" *\d+\.\d+ ")
 USAGE_ERROR = 2
 

@@ -1,4 +1,4 @@
-// Handles the keyboard and the mouse: changes the view and the selection that `draw.js` paints.
+// Changes the view and the selection that `draw.js` paints, and handles the keys, the buttons and the search.
 
 // Lengths on the scale. One step can hold thousands of routine events.
 const CONTEXT_STEPS = 12, VIEW_STEPS_MIN = 1e-4;
@@ -35,30 +35,64 @@ function fitAround({ from, until }) {
 }
 
 const move = (part) => show(view[0] + part * (view[1] - view[0]), view[1] + part * (view[1] - view[0]));
-function zoom(factor, at = (view[0] + view[1]) / 2) {
-  show(at - (at - view[0]) * factor, at + (view[1] - at) * factor);
+
+// Returns the position of the selected event if that is in view, and otherwise the middle of the view.
+function findFocus() {
+  const entry = run.entries[selected];
+  return entry && isInView(entry.time) ? scale.position(entry.time) : (view[0] + view[1]) / 2;
 }
 
-// Selects an event in the diagram, in the timeline table and in the status line.
-function select(index, centre = true) {
-  if (index === undefined) return;
+// Scales the view, in which the position `at` keeps its place.
+function zoom(factor, at = findFocus()) {
+  const allowed = Math.max(factor, VIEW_STEPS_MIN / (view[1] - view[0]));
+  show(at - (at - view[0]) * allowed, at + (view[1] - at) * allowed);
+}
+
+// Selects an event in the timeline table and in the status line, or none for -1. The caller draws.
+function setSelection(index) {
   selected = index;
-  const entry = run.entries[index];
-  $("words").textContent = describe(entry);
+  $("words").textContent = index < 0 ? "" : describe(run.entries[index]);
   document.querySelectorAll("#timeline tr").forEach((row) => {
     row.classList.toggle("selected", Number(row.dataset.entry) === index);
   });
+}
+
+// Scrolls the page until the diagram is between the controls and the status line. If it is too tall,
+// the lane of the selected event is enough.
+function revealDiagram() {
+  const top = document.querySelector(".controls").offsetHeight, bottom = innerHeight - $("words").offsetHeight;
+  const start = canvas.getBoundingClientRect().top;
+  const lane = run.lanes[run.entries[selected]?.lane];
+  const shown = Math.min(height, bottom - top);
+  const from = start + clamp((lane?.y ?? 0) - shown / 2, 0, height - shown);
+  scrollBy(0, clamp(0, from + shown - bottom, from - top));
+}
+
+// Selects an event, and moves it to the middle of the diagram, and the diagram into the window.
+function goTo(index) {
+  setSelection(index);
   const half = (view[1] - view[0]) / 2;
-  const position = scale.position(entry.time);
-  if (centre) show(position - half, position + half);
-  else draw();
+  const position = scale.position(run.entries[index].time);
+  show(position - half, position + half);
+  revealDiagram();
+}
+
+// A search ignores case, and the padding of the text report.
+const normalise = (text) => text.replace(/\s+/g, " ").trim().toLowerCase();
+let searchedLines;
+
+// The effects of a fault are also found by its kind in the scenario, which their text may lack.
+function listSearchedLines() {
+  const kinds = new Map(run.faults.flatMap((fault) => fault.lines.map((line) => [line.entry, fault.kind])));
+  return run.entries.map((entry) => normalise(`${describe(entry)} ${kinds.get(entry.index) ?? ""}`));
 }
 
 function search() {
-  const text = $("search").value.trim().toLowerCase();
-  found = text ? run.entries.flatMap((m, index) => (m.text.toLowerCase().includes(text) ? [index] : [])) : [];
-  $("words").textContent = text ? `${found.length} found; press Enter for the next match` : "";
-  draw();
+  const text = normalise($("search").value);
+  searchedLines ??= listSearchedLines();
+  found = new Set(text ? [...run.entries.keys()].filter((index) => searchedLines[index].includes(text)) : []);
+  $("words").textContent = text ? `${found.size} found; press Enter for the next match` : "";
+  show(...view);
 }
 
 function next(list, step) {
@@ -66,20 +100,26 @@ function next(list, step) {
   const at = list.findIndex((index) => index >= selected);
   const here = at < 0 ? list.length : at;
   const skip = step > 0 && list[here] !== selected ? 0 : step;
-  select(list[(here + skip + list.length) % list.length]);
+  goTo(list[(here + skip + list.length) % list.length]);
 }
 
 const keys = {
   ArrowLeft: () => move(-0.2), ArrowRight: () => move(0.2),
   "+": () => zoom(0.5), "=": () => zoom(0.5), "-": () => zoom(2),
-  0: () => fit(withMargin([0, run.end])), v: () => fit(withMargin(run.window)),
-  n: () => next(found, 1), p: () => next(found, -1),
-  ArrowDown: () => next(run.timeline, 1), ArrowUp: () => next(run.timeline, -1),
+  0: () => fit(withMargin([0, run.end])),
+  n: () => next([...found], 1), p: () => next([...found], -1),
+  j: () => next(run.timeline, 1), k: () => next(run.timeline, -1),
   "/": () => $("search").focus(),
 };
+if (document.querySelector("[data-key=v]")) {
+  keys.v = () => {
+    fit(withMargin(run.window));
+    revealDiagram();
+  };
+}
 document.addEventListener("keydown", (event) => {
   const typing = event.target === $("search");
-  if (typing && event.key === "Enter") return next(found, event.shiftKey ? -1 : 1);
+  if (typing && event.key === "Enter") return next([...found], event.shiftKey ? -1 : 1);
   if (typing && event.key === "Escape") return $("search").blur();
   const act = keys[event.key];
   if (typing || !act || event.ctrlKey || event.metaKey || event.altKey) return;
@@ -87,42 +127,17 @@ document.addEventListener("keydown", (event) => {
   act();
 });
 document.querySelectorAll("[data-key]").forEach((button) => button.addEventListener("click", () => keys[button.dataset.key]()));
-document.querySelectorAll("#timeline tr[data-entry]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.entry))));
-document.querySelectorAll("[data-mark]").forEach((button) => button.addEventListener("click", () => fitAround(run.marks[button.dataset.mark])));
+document.querySelectorAll("#timeline tr[data-entry]").forEach((row) => row.addEventListener("click", () => {
+  // The reader may have dragged over the row to copy its text.
+  if (getSelection().isCollapsed || !getSelection().containsNode(row, true)) goTo(Number(row.dataset.entry));
+}));
+document.querySelectorAll("[data-mark]").forEach((button) => button.addEventListener("click", () => {
+  const mark = run.marks[button.dataset.mark];
+  setSelection(mark.lines.find((line) => line.number === Number(button.textContent)).entry);
+  fitAround(mark);
+  revealDiagram();
+}));
 $("search").addEventListener("input", search);
 
-const nearest = (event) => {
-  const near = drawn.map(([px, y, index]) => [Math.hypot(px - event.offsetX, (y - event.offsetY) / 3), index]);
-  const best = near.reduce((a, b) => (b[0] < a[0] ? b : a), [9, undefined]);
-  return best[1];
-};
-let drag = null;
-canvas.addEventListener("wheel", (event) => {
-  if (event.offsetX < LEFT) return;
-  event.preventDefault();
-  if (event.shiftKey) move(event.deltaY / 1000);
-  else zoom(event.deltaY > 0 ? 1.25 : 0.8, positionAt(event.offsetX));
-}, { passive: false });
-canvas.addEventListener("pointerdown", (event) => {
-  drag = { from: event.offsetX, view, moved: false };
-  canvas.setPointerCapture(event.pointerId);
-});
-canvas.addEventListener("pointermove", (event) => {
-  if (drag) {
-    const by = ((drag.from - event.offsetX) / (width - LEFT)) * (drag.view[1] - drag.view[0]);
-    drag.moved ||= Math.abs(drag.from - event.offsetX) > 3;
-    if (drag.moved) show(drag.view[0] + by, drag.view[1] + by);
-    return;
-  }
-  const index = nearest(event);
-  const entry = run.entries[index];
-  canvas.title = entry ? describe(entry) : "";
-});
-canvas.addEventListener("pointerup", (event) => {
-  if (!drag.moved) select(nearest(event), false);
-  drag = null;
-});
 new ResizeObserver(() => canvas.clientWidth !== width && requestAnimationFrame(() => fit(view))).observe(canvas);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
-fit(withMargin(run.window));
-document.documentElement.dataset.ready = "yes";

@@ -7,12 +7,12 @@
 
 const $ = (id) => document.getElementById(id);
 const run = JSON.parse($("run").textContent);
-run.entries = run.entries.map(([time, lane, place, text, kind, to, label]) => ({ time, lane, place, text, kind, to, label }));
+run.entries = run.entries.map(([time, lane, place, text, kind, to, label], index) => ({ index, time, lane, place, text, kind, to, label }));
 const canvas = $("picture");
 const context = canvas.getContext("2d");
 const FONT = "12px system-ui, sans-serif";
 // Sizes in pixels.
-const LEFT = 150, AXIS = 22, HATCH = 18, LINE = 16, ROW = LINE + 3, PADDING = 4, BADGE = 20, TEXT_MAX = 720;
+const AXIS = 22, HATCH = 18, LINE = 16, ROW = LINE + 3, PADDING = 4, BADGE = 20, TEXT_MAX = 720;
 const SERVER_BAR = 20, CLIENT_BAR = 10, MARK_MIN = 10, GAP = 8;
 // Routine events are hidden in a band of this many pixels if it has too many events.
 const BAND = 24, BAND_EVENTS_MAX = 16;
@@ -23,6 +23,10 @@ const FAULT_ROWS_MAX = 5, FAULT_LINES_MAX = 3;
 // The rows for the labels of messages and other events: above one server, and above all together.
 const EVENT_ROWS = 5, EVENT_ROWS_TOTAL = 25;
 const EVENT_TEXT_MAX = 340;
+// No label has space for more characters from each end of its text.
+const LABEL_END_CHARS = 150;
+// The column of the lanes' names takes at most this many pixels, and this share of the width.
+const NAMES_MAX = 240, NAMES_SHARE_MAX = 0.33, NAMES_MIN = 110;
 // A message that is sent this shortly before the end of the run has had no time to arrive.
 const IN_FLIGHT_MAX = 100e3;
 // Time is marked as compressed where a pixel stands for this many times more than in the busy parts of the view.
@@ -35,7 +39,8 @@ for (const entry of run.entries) {
 }
 const explaining = new Set(run.timeline.map((index) => run.entries[index]));
 // A client without a server reconnects all the time.
-const isRoutine = (entry) => entry.kind === "routine" || (entry.kind === "rare" && run.lanes[entry.lane].bar === CLIENT_BAR);
+const isRoutine = (entry) =>
+  entry.kind === "routine" || entry.kind === "repetition" || (entry.kind === "rare" && run.lanes[entry.lane].bar === CLIENT_BAR);
 const isNotable = (entry) => !isRoutine(entry) || explaining.has(entry);
 const scale = makeScale([
   [
@@ -45,7 +50,7 @@ const scale = makeScale([
     ...[...explaining].flatMap((entry) => entry.times),
   ],
   run.entries.filter(isNotable).flatMap((entry) => entry.times),
-  run.entries.flatMap((entry) => entry.times),
+  run.entries.filter((entry) => entry.kind !== "repetition").flatMap((entry) => entry.times),
 ]);
 
 // The positions on the scale at the two edges.
@@ -53,8 +58,10 @@ let view = [0, 1];
 // The lanes that are not hidden.
 let lanes = [];
 let selected = -1;
-let found = [];
-let width = 0, height = 0;
+// The indices of the events that match the search.
+let found = new Set();
+// `LEFT` is the width of the lanes' names.
+let width = 0, height = 0, LEFT = 0;
 // What the last `draw` has painted: the events as [x, y, index], the labels, and the compressed times.
 let drawn = [], labels = [], compressed = [];
 
@@ -62,9 +69,11 @@ const clamp = (value, low, high) => Math.max(low, Math.min(value, high));
 const x = (time) => LEFT + ((scale.position(time) - view[0]) / (view[1] - view[0])) * (width - LEFT);
 const positionAt = (px) => view[0] + ((px - LEFT) / (width - LEFT)) * (view[1] - view[0]);
 const isInView = (from, until = from) => scale.position(until) >= view[0] && scale.position(from) <= view[1];
+const isHighlighted = (index) => index === selected || found.has(index);
 function listEntriesInView() {
   const [first, last] = view.map(scale.time);
-  return [...run.entries.keys()].filter((index) => run.entries[index].until >= first && run.entries[index].time <= last);
+  const isWanted = (entry) => entry.kind !== "repetition" || explaining.has(entry) || isHighlighted(entry.index);
+  return run.entries.filter((entry) => entry.until >= first && entry.time <= last && isWanted(entry)).map((entry) => entry.index);
 }
 const style = getComputedStyle(document.documentElement);
 const colour = (name) => style.getPropertyValue(`--${name}`);
@@ -82,13 +91,14 @@ function formatDuration(us) {
 // Removes the middle of a text that is wider than `max`.
 function shorten(text, max) {
   let short = text;
-  for (let kept = text.length >> 1; kept > 0 && context.measureText(short).width > max; kept--) {
+  for (let kept = Math.min(text.length >> 1, LABEL_END_CHARS); kept > 0 && context.measureText(short).width > max; kept--) {
     short = `${text.slice(0, kept)}…${text.slice(-kept)}`;
   }
   return short;
 }
 
-// Measures a label. A line has a `text`, and may have the `number` of a record of the verdict.
+// Measures a label. A line has a `text`, and may have the `number` of a record of the verdict, and the
+// index of the `entry` that a click selects.
 function measure(lines, look, max = Math.min(TEXT_MAX, width - LEFT - 2 * BADGE)) {
   const indent = PADDING + (lines.some((line) => line.number) ? BADGE : 0);
   lines = lines.map((line) => ({ ...line, text: shorten(line.text, max) }));
@@ -107,10 +117,10 @@ function extent(mark) {
 const onLane = (intervals, lane) => intervals.filter((span) => run.lanes[span.lane] === lane && isInView(span.from, span.until));
 
 function measureFault(fault) {
-  const texts = fault.lines.slice(0, FAULT_LINES_MAX);
-  texts[0] = `${isInView(fault.from) ? "fault" : `fault since ${formatTime(fault.from)}`}: ${texts[0]}`;
-  if (texts.length < fault.lines.length) texts[texts.length - 1] += ` (and ${fault.lines.length - texts.length} more)`;
-  return measure(texts.map((text) => ({ text })), { fill: "fault-fill", border: "fault", fault });
+  const lines = structuredClone(fault.lines.slice(0, FAULT_LINES_MAX));
+  lines[0].text = `${isInView(fault.from) ? "fault" : `fault since ${formatTime(fault.from)}`}: ${lines[0].text}`;
+  if (lines.length < fault.lines.length) lines.at(-1).text += ` (and ${fault.lines.length - lines.length} more)`;
+  return measure(lines, { fill: "fault-fill", border: "fault", fault });
 }
 
 // Stacks the labels of a lane's marks and faults above its bar, in at most `rows` rows. Each label
@@ -135,8 +145,8 @@ function callouts(lane, rows) {
   for (const mark of onLane(run.marks, lane)) {
     const anchor = (Math.max(x(mark.from), LEFT) + Math.min(x(mark.until), width)) / 2;
     const look = { fill: "cited-fill", border: "cited" };
-    const number = mark.lines.find((line) => line.number).number;
-    place(measure(mark.lines, look), anchor, rows) || place(measure([{ number, text: "" }], look), anchor, rows);
+    const cited = mark.lines.find((line) => line.number);
+    if (!place(measure(mark.lines, look), anchor, rows) && cited) place(measure([{ ...cited, text: "" }], look), anchor, rows);
   }
   const faultRows = Math.min(rows, Math.max(FAULT_ROWS_MAX, rowsOf(placed) + FAULT_LINES_MAX));
   // Short labels come first, so that a few long ones do not fill the rows.
@@ -148,8 +158,9 @@ function callouts(lane, rows) {
 
 // Returns the lanes that have something to show. A spare server is down from the start, which is no event.
 function listLanesInView() {
+  const isEvent = (entry) => entry.until > 0 || isHighlighted(entry.index);
   const used = new Set(run.marks.map((mark) => mark.lane));
-  for (const entry of listEntriesInView().map((index) => run.entries[index]).filter(({ until }) => until > 0)) {
+  for (const entry of listEntriesInView().map((index) => run.entries[index]).filter(isEvent)) {
     used.add(entry.lane);
     for (const [receiver] of entry.to) used.add(receiver);
   }
@@ -168,6 +179,8 @@ const rowsOf = (placed) => Math.max(0, ...placed.map((label) => -label.y / ROW))
 function layOut() {
   width = canvas.clientWidth;
   context.font = FONT;
+  const widest = Math.max(NAMES_MIN, ...run.lanes.map((lane) => context.measureText(lane.name).width));
+  LEFT = Math.ceil(Math.min(widest + 3 * PADDING, NAMES_MAX, width * NAMES_SHARE_MAX));
   height = AXIS + HATCH;
   lanes = listLanesInView();
   const servers = lanes.filter((lane) => lane.bar === SERVER_BAR);
@@ -347,16 +360,16 @@ function labelMessage(entry) {
     const receivers = new Set(arrows.filter((arrow) => arrow.isLost === isLost).map((arrow) => arrow.receiver));
     const fate = run.end - entry.time < IN_FLIGHT_MAX ? ", in flight" : ", not received";
     const text = `${entry.label} →${[...receivers]}${isLost ? fate : ""}`;
-    if (writeBeside(measure([{ text }], { fill: "veil", ink: "ink" }), points)) return;
+    if (writeBeside(measure([{ text, entry: entry.index }], { fill: "veil", ink: "ink" }), points)) return;
   }
 }
 
 function labelEvent(entry) {
   const lane = run.lanes[entry.lane];
   // The lane already shows a fault or a mark.
-  const isShown = entry.kind === "fault" || run.marks.some((mark) => mark.lines.some(({ text }) => text === entry.text));
+  const isShown = entry.kind === "fault" || run.marks.some((mark) => mark.lines.some((line) => line.entry === entry.index));
   if (isShown) return;
-  const label = measure([{ text: entry.text }], { fill: "veil", ink: "link" }, EVENT_TEXT_MAX);
+  const label = measure([{ text: entry.text, entry: entry.index }], { fill: "veil", ink: "link" }, EVENT_TEXT_MAX);
   const point = writeBeside(label, rowsAbove(lane).map((y) => ({ x: x(entry.time), y })));
   if (point) stroke(`M${point.x},${point.y} V${lane.y - lane.bar / 2}`, "link", 1, [1, 2]);
 }
@@ -381,11 +394,11 @@ function drawEntries() {
   for (const band of visible.map(bandOf)) counts.set(band, (counts.get(band) ?? 0) + 1);
   const isCrowded = (index) => counts.get(bandOf(index)) > BAND_EVENTS_MAX;
   $("omitted").hidden = !visible.some(isCrowded);
-  const matches = new Set(found), columns = new Set();
+  const columns = new Set();
   for (const index of visible) {
     const entry = run.entries[index];
     const [at, lane] = [x(entry.time), run.lanes[entry.lane]];
-    const isFound = matches.has(index) || index === selected;
+    const isFound = isHighlighted(index);
     if (!isNotable(entry) && isCrowded(index) && !isFound) continue;
     // Draw at most one event of a kind per lane, route and pair of pixel columns.
     const route = entry.to.map(([to, arrival]) => `${to} ${arrival === null}`);
@@ -393,12 +406,18 @@ function drawEntries() {
     if (columns.has(column) && index !== selected && !explaining.has(entry)) continue;
     columns.add(column);
     const isProminent = isFound || entry.kind === "fault" || entry.kind === "cited";
-    const kind = entry.kind === "routine" && explaining.has(entry) ? "rare" : entry.kind;
+    const kind = isRoutine(entry) && explaining.has(entry) ? "rare" : entry.kind;
     drawEntry(entry, isFound ? "found" : kind, isProminent ? 2 : 1);
     if (entry.kind === "fault") arrowhead(at, lane.y - lane.bar / 2, Math.PI / 2, 10, "fault");
-    if (index === selected) stroke(rectangle(at - 9, lane.y - lane.bar / 2 - 6, 18, lane.bar + 12), "found", 2);
     drawn.push([at, lane.y, index]);
   }
+}
+
+function drawSelection() {
+  const entry = run.entries[selected];
+  if (!entry || !isInView(entry.time)) return;
+  const lane = run.lanes[entry.lane];
+  stroke(rectangle(x(entry.time) - 9, lane.y - lane.bar / 2 - 6, 18, lane.bar + 12), "found", 2);
 }
 
 function drawCallouts(lane) {
@@ -446,8 +465,9 @@ function paintLabel(label) {
   if (label.fill) fill(box, label.fill);
   if (label.border) stroke(box, label.border);
   if (label.dot) fill(rectangle(label.dot.x - 2, label.dot.y - 2, 4, 4), label.ink);
-  label.lines.forEach(({ number, text }, row) => {
+  label.lines.forEach(({ number, text, entry }, row) => {
     const top = label.y + row * ROW;
+    if (entry === selected) stroke(rectangle(label.x, top, label.w, LINE), "found", 2);
     if (number) {
       fill(rectangle(label.x, top, BADGE, LINE), "cited");
       context.fillStyle = colour("page");
@@ -470,12 +490,14 @@ function draw() {
   lanes.forEach(drawLane);
   drawEntries();
   lanes.forEach(drawCallouts);
-  for (const box of run.marks.map(markBox)) {
+  // A narrow mark can lie within a wide one, as an expiry does within a write gap.
+  for (const box of run.marks.map(markBox).sort((a, b) => b.w - a.w)) {
     const path = rectangle(box.x, box.y, box.w, box.h);
-    stroke(path, "page", 2);
+    stroke(path, "page", 4);
     fill(path, "cited");
   }
   run.links.forEach(drawLink);
+  drawSelection();
   labelEntries();
   drawNames();
   labels.forEach(paintLabel);

@@ -29,7 +29,7 @@ function ticks() {
 function faultStrips() {
   const begun = run.faults
     .filter((fault) => fault.kind)
-    .map((fault) => ({ ...fault, text: `${run.lanes[fault.lane].name}: ${fault.lines[0]}` }));
+    .map((fault) => ({ ...fault, text: `${run.lanes[fault.lane].name}: ${fault.lines[0].text}` }));
   const kinds = [...new Set(begun.map((it) => it.kind))];
   const rows = kinds.map((name) => ({ name, ink: "fault", intervals: begun.filter((it) => it.kind === name) }));
   // A server that is down from the start is a spare.

@@ -79,7 +79,7 @@ fn sessions(run: &Run, server: u16, time: u64) -> String {
     let mut connected = BTreeSet::new();
     for record in run.history.iter().take_while(|record| record.time <= time) {
         match record.kind {
-            RecordKind::Connected { session } if record.server == Some(server.into()) => {
+            RecordKind::Connected { session, .. } if record.server == Some(server.into()) => {
                 connected.insert((record.process, session));
             }
             RecordKind::Connected { .. }

@@ -105,6 +105,7 @@ mod tests {
             is_trial: false,
             kept_by_fault: Default::default(),
             replay: "100%".into(),
+            kept_replays: Vec::new(),
             kept: Vec::new(),
             heading: signature.into(),
             advice: None,

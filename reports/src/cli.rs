@@ -1,6 +1,7 @@
 //! The subcommands of a simulator that only read results: `report`, `merge` and `diff`.
 
 use crate::diff::Difference;
+use crate::html::Surroundings;
 use crate::lanes::Lanes;
 use crate::read::read;
 use crate::rundir::{self, Error, RunDir, Verdict, seconds};
@@ -99,8 +100,13 @@ impl RunArguments {
         )
     }
 
-    /// Prints the report and writes the requested files.
-    pub fn report(&self, interpreter: &dyn Interpreter) -> anyhow::Result<()> {
+    /// Prints the report and writes the requested files. `replay` is the command that replays the run
+    /// directory, which the page shows unless the run has recorded its own.
+    pub fn report(
+        &self,
+        interpreter: &dyn Interpreter,
+        replay: Option<String>,
+    ) -> anyhow::Result<()> {
         let run = read(&self.dir, interpreter)?;
         if self.at.is_some() && run.scenario.timing.is_none() {
             bail!("these servers do not report their state: use --from and --to");
@@ -110,7 +116,12 @@ impl RunArguments {
         self.check(&lanes)?;
         let summary = Summary::of(&run, &lanes);
         if let Some(file) = &self.out {
-            let page = html::page(&run, &lanes, &summary);
+            let recorded = run.outcome.origin.clone().map(|origin| origin.replay);
+            let surroundings = Surroundings {
+                commands: recorded.or(replay),
+                ..Surroundings::default()
+            };
+            let page = html::page(&run, &lanes, &summary, &surroundings);
             let inputs = rundir::paths(&self.dir);
             gamekeeper_output::check(file, &inputs, "the page of a run", || {
                 html::is_run_page(file)

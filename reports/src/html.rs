@@ -1,15 +1,17 @@
 //! Renders the HTML page of a run: verdict, latency plot, timeline diagram, events before the
 //! violation, and text report.
 //!
-//! The page is self-contained. Every string from a run directory is either escaped by [`escape`] or
-//! passed as data that the script displays as plain text.
+//! The page is self-contained. Every string from a run directory is either escaped by the template
+//! or passed as data that the script displays as plain text.
 
 use crate::diagram::Diagram;
 use crate::lanes::{Lanes, State};
 use crate::read::Run;
+use crate::rundir::Verdict;
 use crate::summary::Summary;
 use crate::system::Completion;
-use crate::timeline;
+use crate::timeline::{self, printable};
+use maud::{Html, ToHtml, html};
 use std::path::Path;
 use strum::VariantArray;
 
@@ -18,42 +20,48 @@ const SCRIPT: &str = concat!(
     include_str!("../page/scale.js"),
     include_str!("../page/draw.js"),
     include_str!("../page/latency.js"),
-    include_str!("../page/controls.js")
+    include_str!("../page/pointing.js"),
+    include_str!("../page/controls.js"),
+    include_str!("../page/address.js")
 );
 
+/// The beginning of every page, by which [`is_run_page`] also recognises those of earlier releases.
 const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
                     <meta name=\"viewport\" content=\"width=device-width\">\n";
 
-const LATENCY: &str = r#"<h2>Latency</h2>
-<div class="plot"><canvas id="latency" role="img" aria-label="latency of operations and faults over time"></canvas><div id="frame"></div></div>
-"#;
+/// The characters that a row of the timeline keeps from each end of a longer text.
+const ROW_END_CHARS: usize = 120;
 
-const LATENCY_HINTS: &str = "<p>Each point is an operation at the time of its invocation. Drag over a range, \
-                             or click a point or a fault, to show it in the diagram below.</p>\n";
+/// Renders a whole page. `style` adds to the common stylesheet.
+pub(crate) fn document(title: &str, style: &'static str, body: Html) -> String {
+    let page = html! {
+        (Html::from_already_escaped_const(HEAD))
+        title { (title) }
+        style {
+            (Html::from_already_escaped_const(STYLE))
+            (Html::from_already_escaped_const(style))
+        }
+        (Html::from_already_escaped_const("</head>\n"))
+        body { (body) }
+        (Html::from_already_escaped_const("</html>\n"))
+    };
+    replace_controls(page)
+}
 
-const CONTROLS: &str = r#"<h2>Servers and clients</h2>
-<div class="controls">
-<button data-key="v">violation (v)</button> <button data-key="0">whole run (0)</button>
-<button data-key="+">zoom in (+)</button> <button data-key="-">zoom out (-)</button>
-<button data-key="ArrowLeft">◀</button> <button data-key="ArrowRight">▶</button>
-<input id="search" type="search" placeholder="search (/)" aria-label="search">
-<button data-key="p">previous (p)</button> <button data-key="n">next (n)</button>
-</div>
-<canvas id="picture" role="img" aria-label="servers and clients over time"></canvas>
-<p id="omitted">Routine messages and events are hidden where they are crowded. Zoom in to see them.</p>
-"#;
+/// Escapes text for an element or a double-quoted attribute, in HTML or XML.
+pub(crate) fn escape(text: &str) -> String {
+    replace_controls(text.to_html())
+}
 
-const HINTS: &str = r#"<p>Time is not to scale: events are spread out, and the axis is hatched where time is compressed.
-Arrows are messages, and dashed ones had not arrived at the end. Heartbeats and snapshot chunks are not recorded.
-Blue labels are other events. Lanes without events in view are hidden.
-Scroll or click a number in the verdict to zoom, and drag to pan. The up and down keys step through the events below.</p>
-<div id="words" role="status"></div>
-"#;
+/// Replaces the control characters that HTML and XML do not allow.
+fn replace_controls(html: Html) -> String {
+    let is_forbidden = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
+    html.into_string().replace(is_forbidden, "\u{fffd}")
+}
 
-/// Renders the start of a page, up to its `<body>` tag. `style` adds to the common stylesheet.
-pub(crate) fn head(title: &str, style: &str) -> String {
-    let title = escape(title);
-    format!("{HEAD}<title>{title}</title>\n<style>{STYLE}{style}</style>\n</head>\n<body>\n")
+/// Renders commands that a click selects for copying.
+pub(crate) fn command(text: &str) -> Html {
+    html! { pre.command { (text) } }
 }
 
 /// True if the file begins as every generated page of a run does.
@@ -61,189 +69,213 @@ pub(crate) fn is_run_page(path: &Path) -> bool {
     gamekeeper_output::starts_with(path, &format!("{HEAD}<title>seed "))
 }
 
-pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
-    page_with_navigation(run, lanes, summary, "")
+/// What a page says about its run that the run directory need not contain.
+#[derive(Default)]
+pub struct Surroundings {
+    /// The links above the heading.
+    pub navigation: Html,
+    /// The commands that replay the run, if there are any.
+    pub commands: Option<String>,
 }
 
-/// Renders the page with the HTML `navigation` above its heading.
-pub(crate) fn page_with_navigation(
-    run: &Run,
-    lanes: &Lanes,
-    summary: &Summary,
-    navigation: &str,
-) -> String {
-    let title = format!("seed {}: {}", run.outcome.seed, run.outcome.verdict.name());
-    let mut out = head(&title, "") + navigation;
-    let diagram = Diagram::of(run, lanes);
-    verdict(&mut out, run, summary, &diagram);
-    write_latency(&mut out, lanes);
-    out.push_str(CONTROLS);
-    write_legend(&mut out, run, lanes);
-    out.push_str(HINTS);
-    write_caveats(&mut out, run);
-    write_timeline(&mut out, lanes, &diagram);
-    write_script(&mut out, &diagram);
-    let explanation = run.explanation.as_deref().unwrap_or_default();
-    for (title, text) in [
-        ("What clients observed", explanation),
-        ("The run", &summary.facts()),
-    ] {
-        if !text.is_empty() {
-            out += &format!("<h2>{title}</h2>\n<pre>{}</pre>\n", escape(text));
-        }
-    }
-    out.push_str("</body>\n</html>\n");
-    out
-}
-
-fn verdict(out: &mut String, run: &Run, summary: &Summary, diagram: &Diagram) {
+pub fn page(run: &Run, lanes: &Lanes, summary: &Summary, surroundings: &Surroundings) -> String {
     let outcome = &run.outcome;
-    let name = outcome.verdict.name();
-    let text = prose(&outcome.verdict.to_string());
-    *out += &format!("<h1><span class=\"{name}\">{text}</span></h1>\n");
-    if !outcome.records().is_empty() {
-        out.push_str("<ul class=\"records\">\n");
-        for (index, record) in outcome.records().iter().enumerate() {
-            let badge = diagram.violation.badges.get(&index).map(|badge| {
-                let mark = badge.mark;
-                let number = badge.number;
-                format!("<button data-mark=\"{mark}\">{number}</button>")
-            });
-            *out += &format!("<li>{}{}</li>\n", badge.unwrap_or_default(), prose(record));
+    let scenario = outcome
+        .origin
+        .as_ref()
+        .and_then(|origin| origin.scenario.as_ref());
+    let name = match scenario {
+        Some(scenario) => format!("seed {} of {scenario}", outcome.seed),
+        None => format!("seed {}", outcome.seed),
+    };
+    let diagram = Diagram::of(run, lanes);
+    let explanation = run.explanation.as_deref().unwrap_or_default();
+    let body = html! {
+        (surroundings.navigation)
+        (verdict(run, summary, &diagram))
+        p { (name) ", simulator at commit " code { (run.commit) } }
+        @if let Some(commands) = &surroundings.commands { (command(commands)) }
+        (latency(lanes))
+        (picture(run, lanes))
+        (caveats(run))
+        (timeline_table(lanes))
+        @if !explanation.is_empty() {
+            h2 { "What clients observed" }
+            pre { (explanation) }
         }
-        out.push_str("</ul>\n");
-    }
-    for (name, text) in summary.meaning() {
-        *out += &format!("<p>{name}: {}</p>\n", prose(text));
-    }
-    let seed = outcome.seed;
-    let commit = escape(&run.commit);
-    *out += &format!("<p>seed {seed}, simulator at commit <code>{commit}</code></p>\n");
+        h2 { "The run" }
+        pre { (summary.facts()) }
+        (scripts(&diagram))
+    };
+    document(&format!("{name}: {}", outcome.verdict.name()), "", body)
 }
 
-/// Escapes text, and renders its spans between backticks as code. If a backtick is unpaired, all of
-/// them are kept.
-pub(crate) fn prose(text: &str) -> String {
-    if !text.matches('`').count().is_multiple_of(2) {
-        return escape(text);
+fn verdict(run: &Run, summary: &Summary, diagram: &Diagram) -> Html {
+    let outcome = &run.outcome;
+    let records = outcome.records();
+    html! {
+        h1 { span class=(outcome.verdict.name()) { (outcome.verdict.to_string()) } }
+        @if !records.is_empty() {
+            ul.records {
+                @for (index, record) in records.iter().enumerate() {
+                    li {
+                        @if let Some(badge) = diagram.violation.badges.get(&index) {
+                            button data-mark=(badge.mark) { (badge.number) }
+                        }
+                        (record)
+                    }
+                }
+            }
+        }
+        @for (name, text) in summary.meaning() {
+            p { (name) ": " (text) }
+        }
     }
-    text.split('`')
-        .map(escape)
-        .enumerate()
-        .map(|(index, part)| match index % 2 {
-            0 => part,
-            _ => format!("<code>{part}</code>"),
-        })
-        .collect()
 }
 
-fn write_latency(out: &mut String, lanes: &Lanes) {
+fn latency(lanes: &Lanes) -> Html {
     let operations = || lanes.clients.iter().flat_map(|lane| &lane.operations);
     if operations().next().is_none() {
-        return;
+        return Html::default();
     }
-    out.push_str(LATENCY);
-    out.push_str("<div class=\"legend\">");
-    for result in [Completion::Ok, Completion::Failed, Completion::Unknown] {
-        let count = operations()
-            .filter(|operation| operation.completion == result)
-            .count();
-        let name = result.name();
-        *out += &format!("<span><i class=\"{name}-point\"></i>{count} {name}</span>");
+    let count = |result| operations().filter(|op| op.completion == result).count();
+    html! {
+        h2 { "Latency" }
+        div.plot {
+            canvas #latency role="img" aria-label="latency of operations and faults over time" {}
+            div #frame {}
+        }
+        div.legend {
+            @for result in [Completion::Ok, Completion::Failed, Completion::Unknown] {
+                span { i class={ (result.name()) "-point" } {} (count(result)) " " (result.name()) }
+            }
+            span { i.shade {} "fault" }
+            span { i.frame {} "range of the diagram" }
+        }
+        p {
+            "Each point is an operation at the time of its invocation. Drag over a range, or click a "
+            "point or a fault, to show it in the diagram below."
+        }
     }
-    out.push_str("<span><i class=\"shade\"></i>fault</span>");
-    out.push_str("<span><i class=\"frame\"></i>range of the diagram</span></div>\n");
-    out.push_str(LATENCY_HINTS);
 }
 
-fn write_caveats(out: &mut String, run: &Run) {
-    let caveats = run.outcome.caveats();
-    if caveats.is_empty() {
-        return;
+/// Renders the diagram with its controls, its legend and its status line.
+fn picture(run: &Run, lanes: &Lanes) -> Html {
+    let button = |key: &str, label: &str| html! { button data-key=(key) { (label) } };
+    html! {
+        h2 { "Servers and clients" }
+        div.controls {
+            @if matches!(run.outcome.verdict, Verdict::Invalid { .. }) {
+                (button("v", "violation (v)"))
+            }
+            (button("0", "whole run (0)"))
+            (button("+", "zoom in (+)"))
+            (button("-", "zoom out (-)"))
+            (button("ArrowLeft", "◀"))
+            (button("ArrowRight", "▶"))
+            input #search type="search" placeholder="search (/)" aria-label="search";
+            (button("p", "previous (p)"))
+            (button("n", "next (n)"))
+        }
+        canvas #picture role="img" aria-label="servers and clients over time" {}
+        p #omitted { "Routine messages and events are hidden where they are crowded. Zoom in to see them." }
+        (legend(run, lanes))
+        p {
+            "Time is not to scale: events are spread out, and the axis is hatched where time is compressed. "
+            "Arrows are messages, and dashed ones had not arrived at the end. Heartbeats and snapshot chunks "
+            "are not recorded. Blue labels are other events. Lanes without events in view are hidden. "
+            "Click an event to select it, turn the wheel to zoom, and drag or swipe sideways to pan. "
+            "The page's address keeps the view and the selection."
+        }
+        div #words role="status" {}
     }
-    out.push_str("<details>\n<summary>Requests that were not simulated</summary>\n");
-    for caveat in caveats {
-        *out += &format!("<p>{}</p>\n", prose(&caveat));
-    }
-    out.push_str("</details>\n");
 }
 
-fn write_legend(out: &mut String, run: &Run, lanes: &Lanes) {
-    out.push_str("<div class=\"legend\">");
-    let mut legend = |colour: &str, text: &str| {
-        *out += &format!("<span><i style=\"background: var(--{colour})\"></i>{text}</span>");
+fn legend(run: &Run, lanes: &Lanes) -> Html {
+    let key = |colour: &str, text: &str| {
+        html! { span { i style={ "background: var(--" (colour) ")" } {} (text) } }
     };
-    if run.outcome.citations().next().is_some() {
-        legend("cited", "cited by the verdict");
-    }
-    legend("fault", "fault");
-    for &state in State::VARIANTS {
+    let has_state = |state| {
         let mut spans = lanes.servers.iter().flat_map(|lane| &lane.spans);
-        if spans.any(|span| span.state == state) {
-            legend(state.name(), state.name());
+        spans.any(|span| span.state == state)
+    };
+    let outcome = &run.outcome;
+    let has_marks = outcome.citations().next().is_some() || outcome.verdict.is_missed_expectation();
+    html! {
+        div.legend {
+            @if has_marks { (key("cited", "cited by the verdict")) }
+            (key("fault", "fault"))
+            @for &state in State::VARIANTS {
+                @if has_state(state) { (key(state.name(), state.name())) }
+            }
+            @if lanes.servers.iter().any(|lane| !lane.pauses.is_empty()) { (key("paused", "paused")) }
+            @if !lanes.clients.is_empty() {
+                @for result in ["ok", "failed", "unknown"] {
+                    (key(result, &format!("operation {result}")))
+                }
+            }
         }
-    }
-    if lanes.servers.iter().any(|lane| !lane.pauses.is_empty()) {
-        legend("paused", "paused");
-    }
-    if !lanes.clients.is_empty() {
-        for result in ["ok", "failed", "unknown"] {
-            legend(result, &format!("operation {result}"));
-        }
-    }
-    out.push_str("</div>\n");
-}
-
-fn write_timeline(out: &mut String, lanes: &Lanes, diagram: &Diagram) {
-    if !lanes.timeline.is_empty() {
-        out.push_str(
-            "<h2>Before the violation</h2>\n\
-             <p>These are selected events. Click one, and zoom in, to see the others around it.</p>\n\
-             <div class=\"scroll\">\n<table id=\"timeline\">\n",
-        );
-        for (origin, index) in lanes.timeline.iter().zip(&diagram.timeline) {
-            let entry = &lanes.entries[*origin];
-            let class = if entry.evidence {
-                " class=\"evidence\""
-            } else {
-                ""
-            };
-            *out += &format!(
-                "<tr data-entry=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
-                timeline::seconds(entry.time),
-                escape(&entry.place(&lanes.names)),
-                prose(&format!("{}{}", entry.text, entry.arrival(&lanes.names)))
-            );
-        }
-        out.push_str("</table>\n</div>\n");
     }
 }
 
-fn write_script(out: &mut String, diagram: &Diagram) {
+fn caveats(run: &Run) -> Html {
+    let caveats = run.outcome.caveats();
+    html! {
+        @if !caveats.is_empty() {
+            details {
+                summary { "Requests that were not simulated" }
+                @for caveat in &caveats { p { (caveat) } }
+            }
+        }
+    }
+}
+
+fn timeline_table(lanes: &Lanes) -> Html {
+    if lanes.timeline.is_empty() {
+        return Html::default();
+    }
+    let names = &lanes.names;
+    html! {
+        h2 { "Before the violation" }
+        p {
+            "These are selected events. Click one, and zoom in, to see its whole text and the others "
+            "around it. The keys j and k step through them."
+        }
+        div.scroll {
+            table #timeline {
+                @for &index in &lanes.timeline {
+                    @let entry = &lanes.entries[index];
+                    tr data-entry=(index) class=[entry.evidence.then_some("evidence")] {
+                        td { (timeline::seconds(entry.time)) }
+                        td { (entry.place(names)) }
+                        td { (abridge(&printable(&entry.text))) (entry.arrival(names)) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Replaces the middle of a long text with an ellipsis. The end often has the result.
+fn abridge(text: &str) -> String {
+    let head = text.char_indices().nth(ROW_END_CHARS);
+    let tail = text.char_indices().nth_back(ROW_END_CHARS - 1);
+    match head.zip(tail) {
+        Some(((end, _), (start, _))) if end < start => {
+            format!("{}…{}", &text[..end], &text[start..])
+        }
+        _ => text.into(),
+    }
+}
+
+fn scripts(diagram: &Diagram) -> Html {
     let data = serde_json::to_string(diagram).expect("strings and numbers always serialize");
-    // In JSON, `<` occurs only inside strings, where it can be escaped.
-    let data = data.replace('<', "\\u003c");
-    *out += &format!("<script id=\"run\" type=\"application/json\">{data}</script>\n");
-    *out += &format!("<script>\n{SCRIPT}</script>\n");
-}
-
-/// Escapes text for any place on a page, including attribute values. Control characters are not
-/// allowed in HTML and are replaced.
-pub fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            '\n' | '\t' => out.push(c),
-            c if c.is_control() => out.push('\u{fffd}'),
-            c => out.push(c),
-        }
+    // A run's text could otherwise end the element. In JSON, `<` occurs only inside strings.
+    let data = Html::from_already_escaped(data.replace('<', "\\u003c"));
+    html! {
+        script #run type="application/json" { (data) }
+        script { (Html::from_already_escaped_const(SCRIPT)) }
     }
-    out
 }
 
 #[cfg(test)]
@@ -252,9 +284,17 @@ mod tests {
     use crate::testing::{Directory, HOSTILE};
 
     fn whole_page(dir: &Directory) -> String {
-        let run = dir.read().unwrap();
-        let lanes = Lanes::of(&run);
-        page(&run, &lanes, &Summary::of(&run, &lanes))
+        page_of(&dir.read().unwrap())
+    }
+
+    fn page_of(run: &Run) -> String {
+        let lanes = Lanes::of(run);
+        page(
+            run,
+            &lanes,
+            &Summary::of(run, &lanes),
+            &Surroundings::default(),
+        )
     }
 
     #[test]
@@ -281,8 +321,7 @@ mod tests {
     fn caveats_are_folded_below_the_diagram() {
         let mut run = Directory::new().read().unwrap();
         run.outcome.unimplemented = vec!["io_uring_setup".into()];
-        let lanes = Lanes::of(&run);
-        let page = page(&run, &lanes, &Summary::of(&run, &lanes));
+        let page = page_of(&run);
         let parts = [
             "id=\"picture\"",
             "<details>",
@@ -313,6 +352,35 @@ mod tests {
             "expected one script element for data and one for code"
         );
         assert!(page.matches("&lt;script&gt;").count() > 8);
+    }
+
+    #[test]
+    fn control_characters_are_replaced_and_backticks_stay() {
+        let dir = Directory::new();
+        dir.set_evidence(vec!["lacks /a`b`c\u{1b}[0m\u{85}".into()]);
+        dir.replace("history.jsonl", "exists /b", "exists /\\u0007\u{9b}");
+        let page = whole_page(&dir);
+        assert!(page.contains("<li>lacks /a`b`c\u{fffd}[0m\u{fffd}</li>"));
+        assert!(!page.contains(|c: char| c.is_control() && c != '\n'));
+    }
+
+    #[test]
+    fn long_text_is_abridged_in_its_row_and_whole_in_the_data() {
+        let dir = Directory::new();
+        let long = format!("{}middle{}", "é".repeat(500), "ü".repeat(500));
+        dir.replace("history.jsonl", "notified of", &long);
+        let page = whole_page(&dir);
+        let (table, data) = page.split_once("</table>").unwrap();
+        assert!(table.contains("é…ü") && !table.contains("middle"));
+        assert!(data.contains(&long));
+    }
+
+    #[test]
+    fn only_a_violation_has_its_button() {
+        let mut run = Directory::new().read().unwrap();
+        assert!(page_of(&run).contains(">violation (v)<"));
+        run.outcome.verdict = Verdict::Valid;
+        assert!(!page_of(&run).contains(">violation (v)<"));
     }
 
     #[test]

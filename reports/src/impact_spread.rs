@@ -35,7 +35,38 @@ pub(crate) struct SeedImpact {
     pub totals: ImpactTotals,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// Something that the faults cost the clients.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Figure {
+    WriteGap,
+    ExpiredSessions,
+    Disconnections,
+}
+
+impl Figure {
+    pub(crate) const ALL: [Figure; 3] = [
+        Figure::WriteGap,
+        Figure::ExpiredSessions,
+        Figure::Disconnections,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Figure::WriteGap => "write gap",
+            Figure::ExpiredSessions => "expired sessions",
+            Figure::Disconnections => "disconnections",
+        }
+    }
+
+    pub(crate) fn format(self, value: u64) -> String {
+        match self {
+            Figure::WriteGap => seconds(value),
+            Figure::ExpiredSessions | Figure::Disconnections => value.to_string(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ImpactSpread {
     pub write_gap_ns: Option<Spread>,
     pub expired_sessions: Option<Spread>,
@@ -51,25 +82,28 @@ impl ImpactSpread {
         }
     }
 
+    /// Returns `None` if no run has measured the figure.
+    pub(crate) fn get(&self, figure: Figure) -> Option<Spread> {
+        match figure {
+            Figure::WriteGap => self.write_gap_ns,
+            Figure::ExpiredSessions => self.expired_sessions,
+            Figure::Disconnections => self.disconnections,
+        }
+    }
+
     /// One line for each figure.
     pub fn lines(&self) -> Vec<String> {
-        let line = |name: &str, spread: Option<Spread>, format: fn(u64) -> String| {
-            let spread = spread?;
-            let median = format(spread.median);
-            let worst = format(spread.worst);
-            let seed = spread.worst_seed;
+        let line = |figure: Figure| {
+            let spread = self.get(figure)?;
             Some(format!(
-                "{name}: median {median}, worst {worst} (seed {seed})"
+                "{}: median {}, worst {} (seed {})",
+                figure.name(),
+                figure.format(spread.median),
+                figure.format(spread.worst),
+                spread.worst_seed
             ))
         };
-        [
-            line("write gap", self.write_gap_ns, seconds),
-            line("expired sessions", self.expired_sessions, |n| n.to_string()),
-            line("disconnections", self.disconnections, |n| n.to_string()),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        Figure::ALL.into_iter().filter_map(line).collect()
     }
 }
 

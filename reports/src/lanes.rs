@@ -26,6 +26,8 @@ pub struct Lanes {
     pub epoch_noun: &'static str,
     /// All events, in time order.
     pub entries: Vec<TimelineEntry>,
+    /// For each record of the history, its index in `entries`.
+    pub record_entries: Vec<usize>,
     /// The timeline: indices of the events that explain the violation.
     pub timeline: Vec<usize>,
 }
@@ -134,7 +136,14 @@ impl Lanes {
             .collect();
         let entries = timeline::entries(run);
         add_synchronisations(&mut servers, &entries, run);
+        let mut record_entries = vec![0; run.history.len()];
+        for (index, entry) in entries.iter().enumerate() {
+            if let Some(record) = entry.record {
+                record_entries[record] = index;
+            }
+        }
         Lanes {
+            record_entries,
             timeline: timeline::choose(run, &entries),
             entries,
             end,

@@ -79,8 +79,11 @@ pub struct Sweep {
     pub command: String,
     /// The base name of the file that defines the system, if there is one.
     pub system: Option<String>,
-    /// The hash of each scenario file, by base name.
+    /// The hash of each scenario, by the base name of its file or by its [`Variant::name`].
     pub scenarios: BTreeMap<String, String>,
+    /// With `--vary`, what distinguishes each of `scenarios`, in the order of the command line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<Variant>,
     /// The number of scenario files in version 1, whose `scenarios` may have only their directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<u64>,
@@ -107,12 +110,24 @@ pub struct Sweep {
     pub messages: Vec<String>,
 }
 
+/// A scenario in which the command line has set one key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Variant {
+    /// Its key in [`Sweep::scenarios`], such as `cut.toml with timing.tick_ms=200`.
+    pub name: String,
+    /// The base name of the scenario file, if there is one.
+    pub file: Option<String>,
+    pub key: String,
+    /// The value as TOML.
+    pub value: String,
+}
+
 /// A run, with the fields of its [`Outcome`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SweepRun {
     #[serde(flatten)]
     pub outcome: Outcome,
-    /// The base name of the scenario file.
+    /// The key of its scenario in [`Sweep::scenarios`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
     /// Whether each trigger that the scenario file sets has fired.
@@ -162,6 +177,7 @@ impl Sweep {
             has_reached_limit: false,
             system: None,
             scenarios: BTreeMap::new(),
+            variants: Vec::new(),
             files: None,
             intensity_permille: None,
             start_time: None,

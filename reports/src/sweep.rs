@@ -4,6 +4,7 @@
 //! shards find it.
 
 use crate::checks::Checks;
+use crate::comparison::{self, Comparison};
 use crate::impact_spread::{ImpactSpread, SeedImpact};
 use crate::required_probes::RequiredProbes;
 use crate::results::{Results, Sweep, SweepRun};
@@ -61,6 +62,9 @@ pub struct Failure {
     pub replay: String,
     /// The run directories that were written, starting with the run that `replay` reproduces.
     pub kept: Vec<String>,
+    /// The command that replays each of `kept`.
+    #[serde(default)]
+    pub kept_replays: Vec<String>,
     /// For a search, a run directory for each kind of fault that has led to the failure.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kept_by_fault: BTreeMap<String, String>,
@@ -152,6 +156,9 @@ pub struct SweepSummary {
     /// For each scenario file, what the clients have observed in its runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clients: BTreeMap<String, ImpactSpread>,
+    /// The results of each value of `--vary`, which `clients` omits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comparisons: Vec<Comparison>,
     /// The triggers of scenario files that have fired in no run, each with its file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_triggers: Vec<String>,
@@ -292,6 +299,8 @@ pub struct Tally {
     file_triggers: BTreeMap<String, bool>,
     /// By scenario file.
     impacts: BTreeMap<String, Vec<SeedImpact>>,
+    /// By scenario file.
+    verdicts: BTreeMap<String, comparison::Row>,
 }
 
 impl Tally {
@@ -426,6 +435,9 @@ impl Tally {
             let file = run.scenario.clone().unwrap_or_default();
             s.required_probes.entry(file).or_default().add(outcome);
         }
+        if let Some(file) = &run.scenario {
+            self.verdicts.entry(file.clone()).or_default().add(outcome);
+        }
         if let (Some(file), Some(clients)) = (&run.scenario, &outcome.clients) {
             let impacts = self.impacts.entry(file.clone()).or_default();
             impacts.push(SeedImpact {
@@ -491,6 +503,8 @@ impl Tally {
             .into_iter()
             .map(|(file, runs)| (file, ImpactSpread::of(&runs)))
             .collect();
+        let variants = self.parts.iter().flat_map(|part| &part.sweep.variants);
+        s.comparisons = comparison::compare(variants, self.verdicts, &mut s.clients);
         let missing = |goals: fn(&Sweep) -> &[String], reached: &BTreeMap<String, u64>| {
             let missing = self
                 .parts
@@ -640,6 +654,11 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
     };
     // The key has the wording of whichever run has finished first.
     let identity = first.outcome.identity().unwrap_or(identity);
+    let (kept, kept_replays) = runs
+        .iter()
+        .filter_map(|run| Some((run.dir.clone()?, run.replay.clone())))
+        .take(KEPT_PER_SIGNATURE)
+        .unzip();
     Failure {
         signature: identity.to_string(),
         heading: choose_heading(&identity, &first.outcome),
@@ -659,11 +678,8 @@ fn failure((identity, mut runs): (Identity, Vec<SweepRun>), parts: &[Part]) -> F
             .rev()
             .filter_map(|run| Some((run.tried_faults()?.into(), run.dir.clone()?)))
             .collect(),
-        kept: runs
-            .into_iter()
-            .filter_map(|run| run.dir)
-            .take(KEPT_PER_SIGNATURE)
-            .collect(),
+        kept,
+        kept_replays,
     }
 }
 
@@ -886,6 +902,9 @@ impl fmt::Display for SweepSummary {
                     writeln!(f, "           {line}")?;
                 }
             }
+        }
+        for comparison in &self.comparisons {
+            write!(f, "{comparison}")?;
         }
         for trigger in &self.idle_triggers {
             writeln!(f, "trigger    {trigger} fired in no run")?;

@@ -161,6 +161,8 @@ pub enum RecordKind {
     /// The client attached to a new or existing session.
     Connected {
         session: i64,
+        /// The client's position among those of all the scenario's workloads, if it is known.
+        client: Option<u32>,
     },
     Disconnected,
     /// The client learned that its session has expired.

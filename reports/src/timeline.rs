@@ -87,6 +87,9 @@ pub struct TimelineEntry {
     /// The fault of which this event is the first effect.
     #[serde(skip)]
     pub injection: Option<Injection>,
+    /// For an event of a client, the index of its record in the history.
+    #[serde(skip)]
+    pub record: Option<usize>,
 }
 
 /// Writes a receiving server as its id.
@@ -114,6 +117,7 @@ impl TimelineEntry {
             kind,
             topic,
             injection: None,
+            record: None,
         }
     }
 
@@ -233,7 +237,7 @@ pub fn entries(run: &Run) -> Vec<TimelineEntry> {
         }
     }
     let history_start = all.len();
-    all.extend(run.history.iter().map(of_client));
+    all.extend(run.history.iter().enumerate().map(of_client));
     let unrecorded: Vec<_> = run
         .outcome
         .evidence()
@@ -732,7 +736,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<TimelineEntry> {
     })
 }
 
-fn of_client(record: &ClientRecord) -> TimelineEntry {
+fn of_client((index, record): (usize, &ClientRecord)) -> TimelineEntry {
     let kind = match record.kind {
         RecordKind::Connected { .. } | RecordKind::Disconnected | RecordKind::Expired => {
             EntryKind::Rare
@@ -742,6 +746,7 @@ fn of_client(record: &ClientRecord) -> TimelineEntry {
     let who = Actor::Client(record.process);
     TimelineEntry {
         server: record.server.and_then(|server| u16::try_from(server).ok()),
+        record: Some(index),
         ..TimelineEntry::new(record.time, who, Statement::new(kind, &record.text))
     }
 }

@@ -46,6 +46,7 @@ use crate::scenario::{Scenario, ScenarioFile};
 use crate::system::Gamekeeper;
 use gamekeeper_reports::required_probes::RequiredProbes;
 use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_runner::scenario::ScenarioSource;
 use gamekeeper_runner::{Keep, Run, System, build_info, cli, rundir, sweep};
 use gamekeeper_workload::{ClientTask, Stats};
 use gamekeeper_world::SimRuntime;
@@ -150,7 +151,7 @@ fn selected_seed() -> Result<Option<u64>, String> {
 fn report(system: &Gamekeeper, scenario: &Scenario, run: &Run) -> String {
     let seed = scenario.seed;
     let mut replay = format!("{SEED_VARIABLE}={seed} {}", build_info::cargo("test"));
-    let mut name = sweep::run_name(seed, None);
+    let mut name = ScenarioSource::default().run_name(seed);
     if let Ok(package) = env::var("CARGO_PKG_NAME") {
         replay += &format!(" -p {package}");
     }

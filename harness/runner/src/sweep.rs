@@ -6,7 +6,7 @@
 
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
-use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, quoted, replay_line};
+use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioSource, binary_name, quoted};
 use crate::search::Trial;
 use crate::{Keep, Run, System};
 use anyhow::Context as _;
@@ -48,8 +48,8 @@ pub struct SweepOptions {
     pub seeds: Seeds,
     /// The index of the shard to run, from 0, and the number of shards.
     pub shard: (u64, u64),
-    /// Scenario files with their names; if there are none, everything is generated from the seed.
-    pub scenarios: Vec<(String, ScenarioFile)>,
+    /// Every seed runs with each of these. An empty one leaves everything to the seed.
+    pub scenarios: Vec<ScenarioSource>,
     /// Takes precedence over the intensity in the files.
     pub intensity_permille: Option<u32>,
     /// The number of parallel runs.
@@ -72,13 +72,13 @@ pub struct SweepOptions {
 
 /// Runs every scenario with every seed of the shard.
 pub fn sweep(system: &impl System, options: &SweepOptions) -> anyhow::Result<SweepSummary> {
-    let jobs = runs(options).map(|(seed, named)| Job::Seed(seed, named));
+    let jobs = runs(options).map(|(seed, source)| Job::Seed(seed, source));
     run_jobs(system, options, None, jobs)
 }
 
 /// One run of a sweep or of a search.
 pub(crate) enum Job<'a, S> {
-    Seed(u64, Option<&'a Named>),
+    Seed(u64, &'a ScenarioSource),
     Trial(Box<Trial<S>>),
 }
 
@@ -90,17 +90,17 @@ impl<'a, S> Job<'a, S> {
         }
     }
 
-    fn scenario_file(&self) -> Option<&'a Named> {
+    fn source(&self) -> Option<&'a ScenarioSource> {
         match self {
-            Job::Seed(_, named) => *named,
+            Job::Seed(_, source) => Some(source),
             Job::Trial(_) => None,
         }
     }
 
     fn label(&self) -> String {
         match self {
-            Job::Seed(seed, None) => format!("seed {seed}"),
-            Job::Seed(seed, Some((name, _))) => format!("seed {seed} of {name}"),
+            Job::Seed(seed, source) if source.is_empty() => format!("seed {seed}"),
+            Job::Seed(seed, source) => format!("seed {seed} of {source}"),
             Job::Trial(trial) => format!("trial {}", trial.record.number),
         }
     }
@@ -118,11 +118,12 @@ pub(crate) fn run_jobs<'a, S: System>(
     sweep.system = system.file().map(base_name);
     sweep.start_time = system.start_time();
     sweep.intensity_permille = options.intensity_permille;
-    for (name, file) in &options.scenarios {
-        let hash = crc32fast::hash(format!("{file:?}").as_bytes());
-        sweep
-            .scenarios
-            .insert(base_name(name), format!("{hash:08x}"));
+    for source in &options.scenarios {
+        if let Some(name) = source.name() {
+            let hash = crc32fast::hash(format!("{:?}", source.content).as_bytes());
+            sweep.scenarios.insert(name, format!("{hash:08x}"));
+        }
+        sweep.variants.extend(source.to_variant());
     }
     let goals = system.coverage_goals();
     sweep.properties = goals.properties;
@@ -276,22 +277,14 @@ pub(crate) fn interruption_with_grace() -> std::io::Result<Arc<AtomicBool>> {
     Ok(interrupted)
 }
 
-/// A scenario file with its name.
-type Named = (String, ScenarioFile);
-
 /// All runs of the shard: all scenarios with the first seed, then with the next.
-fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, Option<&Named>)> {
+fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, &ScenarioSource)> {
     let Range { start, end } = options.seeds.range();
     let (shard, shards) = options.shard;
     let seeds = start.saturating_add(shard)..end;
-    let named: Vec<Option<&Named>> = if options.scenarios.is_empty() {
-        vec![None]
-    } else {
-        options.scenarios.iter().map(Some).collect()
-    };
     seeds
         .step_by(usize::try_from(shards).expect("the number of shards is bounded"))
-        .flat_map(move |seed| named.clone().into_iter().map(move |named| (seed, named)))
+        .flat_map(move |seed| options.scenarios.iter().map(move |source| (seed, source)))
 }
 
 /// The results of a running sweep.
@@ -411,30 +404,32 @@ fn run_one<S: System>(
 ) -> anyhow::Result<()> {
     let number = job.number();
     let label = job.label();
-    let named = job.scenario_file();
-    let name = named.map(|(name, _)| name.as_str());
-    let file = name.map(base_name);
+    let source = job.source();
+    let file = source.and_then(ScenarioSource::name);
     let part = lock(results).part;
     if lock(results).tally.has(part, number, file.as_deref()) {
         return Ok(());
     }
     let (scenario, trial, run) = match job {
-        Job::Seed(seed, _) => (scenario_of(system, options, named, seed)?, None, None),
+        Job::Seed(seed, source) => (scenario_of(system, options, source, seed)?, None, None),
         Job::Trial(trial) => (trial.scenario, Some(trial.record), trial.run),
     };
     let mut run = run.unwrap_or_else(|| system.run(&scenario, first_keep(system)));
-    let (dir_name, replay) = match trial {
-        Some(_) => (
+    let (dir_name, replay) = match source {
+        None => (
             format!("trial-{number}"),
             format!("{}   # {label}", options.command),
         ),
-        None => (run_name(number, name), replay_line(system, &scenario, name)),
+        Some(source) => (
+            source.run_name(number),
+            source.replay_line(system, &scenario),
+        ),
     };
     let mut result = SweepRun {
         outcome: run.outcome.clone(),
         scenario: file,
-        file_triggers: named
-            .map(|(_, content)| content.match_triggers(&scenario, &run.outcome))
+        file_triggers: source
+            .map(|source| source.content.match_triggers(&scenario, &run.outcome))
             .unwrap_or_default(),
         coverage: coverage(&scenario, &run.outcome),
         trial,
@@ -478,6 +473,7 @@ fn run_one<S: System>(
     result.inputs = run.inputs.clone();
     if !result.outcome.has_no_result && lock(results).tally.wants_directory(&result) {
         let dir = rundir::choose_dir(system, &options.out, &dir_name, &scenario);
+        run.outcome.origin = source.map(|source| source.to_origin(system, &scenario));
         match rundir::write(system, &dir, &scenario, &run) {
             Ok(()) => result.dir = Some(dir.display().to_string()),
             Err(error) => result.save_error = Some(error.to_string()),
@@ -622,15 +618,14 @@ fn changed_files(first: &Run, again: &Run) -> Vec<String> {
 fn scenario_of<S: System>(
     system: &S,
     options: &SweepOptions,
-    named: Option<&Named>,
+    source: &ScenarioSource,
     seed: u64,
 ) -> anyhow::Result<Scenario<S::Settings>> {
-    let Some((name, file)) = named else {
+    if source.is_empty() {
         let intensity = options.intensity_permille.unwrap_or(INTENSITY_NORMAL);
         return Ok(system.generate(seed, intensity));
-    };
-    let scenario = file.resolve(system, Some(seed), options.intensity_permille);
-    scenario.with_context(|| name.clone())
+    }
+    source.resolve(system, Some(seed), options.intensity_permille)
 }
 
 /// Creates the bar for the runs that follow the `resumed` ones. Their number is not known in advance
@@ -651,13 +646,4 @@ fn progress_bar(sweep: &Sweep, resumed: u64, quiet: bool) -> ProgressBar {
     };
     bar.set_style(ProgressStyle::with_template(template).expect("the template is well-formed"));
     bar
-}
-
-/// The name of the run directory for a failure.
-pub fn run_name(seed: u64, scenario_file: Option<&str>) -> String {
-    let file = scenario_file.map(|path| path.rsplit('/').next().unwrap_or(path));
-    let stem = file.map_or_else(String::new, |file| {
-        format!("-{}", file.trim_end_matches(".toml"))
-    });
-    format!("seed-{seed}{stem}")
 }

@@ -1,20 +1,18 @@
 //! The data that the script of the HTML page draws. Times are in microseconds.
 
+mod impacts;
 mod rows;
 mod violation;
 
 use crate::lanes::{Lanes, State};
 use crate::read::Run;
 use crate::rundir::Topic;
-use crate::rundir::{ClientImpact, seconds};
-use crate::timeline::{Actor, EntryKind, TimelineEntry, us};
+use crate::timeline::{Actor, EntryKind, TimelineEntry, printable, us};
 use gamekeeper_io::time::NS_PER_MS;
+use impacts::{Impact, Impacts};
 use rows::Rows;
 use serde::Serialize;
 use violation::Violation;
-
-/// Maximum length of an event's text.
-const TEXT_CHARS_MAX: usize = 240;
 
 #[derive(Serialize)]
 pub struct Diagram {
@@ -24,9 +22,12 @@ pub struct Diagram {
     gaps: Vec<Interval>,
     expiries: Vec<Interval>,
     lanes: Rows,
+    /// One for each of [`Lanes::entries`], and then the impacts that miss an expectation.
     entries: Vec<Entry>,
     /// The indices in `entries` of the events that explain the violation.
-    pub timeline: Vec<usize>,
+    timeline: Vec<usize>,
+    /// The time range in which the page opens.
+    window: (f64, f64),
     #[serde(flatten)]
     pub violation: Violation,
 }
@@ -40,7 +41,17 @@ struct Fault {
     from: f64,
     until: f64,
     /// The fault with its trigger, and then its other effects, such as lost writes.
-    lines: Vec<String>,
+    lines: Vec<Line>,
+}
+
+/// A line of a label.
+#[derive(Serialize)]
+struct Line {
+    /// The number of the citation, if the verdict cites this line.
+    number: Option<usize>,
+    text: String,
+    /// The index of the event that a click on the line selects.
+    entry: usize,
 }
 
 #[derive(Serialize)]
@@ -66,45 +77,31 @@ struct Entry(
 
 impl Diagram {
     pub fn of(run: &Run, lanes: &Lanes) -> Diagram {
-        let rows = Rows::of(run, lanes);
-        let (origins, entries): (Vec<usize>, _) = lanes
+        let impacts = Impacts::of(run);
+        let mut rows = Rows::of(run, lanes);
+        let mut violation = Violation::of(run, lanes, &rows);
+        let mut entries: Vec<Entry> = lanes
             .entries
             .iter()
-            .enumerate()
-            .filter(|(index, entry)| is_drawn(entry) || lanes.timeline.contains(index))
-            .filter_map(|(index, entry)| Some((index, Entry::of(entry, &rows, run)?)))
-            .unzip();
-        let clients = run.outcome.clients.as_ref();
-        let gap = clients
-            .and_then(ClientImpact::longest_gap)
-            .map(|(workload, gap)| {
-                let text = format!(
-                    "{} has a write gap of {}",
-                    workload.name(),
-                    seconds(gap.ns())
-                );
-                Interval::new(gap.from_ns, gap.until_ns, text)
-            });
-        let mut expiries = Vec::new();
-        for workload in clients.iter().flat_map(|clients| &clients.workloads) {
-            for &at_ns in &workload.expiries_ns {
-                let text = format!("a session of {} expires", workload.name());
-                expiries.push(Interval::new(at_ns, at_ns, text));
+            .map(|entry| Entry::of(entry, &rows, run))
+            .collect();
+        if run.outcome.verdict.is_missed_expectation() {
+            for impact in impacts.gaps.iter().chain(&impacts.expiries) {
+                let row = rows.add_workload(impact.workload);
+                violation.add_impact(impact, row, entries.len());
+                entries.push(Entry::of_impact(impact, row));
             }
         }
         Diagram {
-            gaps: gap.into_iter().collect(),
-            expiries,
+            gaps: impacts.gaps.iter().map(Interval::of_impact).collect(),
+            expiries: impacts.expiries.iter().map(Interval::of_impact).collect(),
             end: us(lanes.end),
             faults: collect_faults(run, lanes, &rows),
-            violation: Violation::of(run, lanes, &rows),
+            window: violation.choose_window(lanes),
+            violation,
             lanes: rows,
             entries,
-            timeline: lanes
-                .timeline
-                .iter()
-                .map(|index| origins.partition_point(|origin| origin < index))
-                .collect(),
+            timeline: lanes.timeline.clone(),
         }
     }
 }
@@ -117,17 +114,35 @@ impl Interval {
             text,
         }
     }
+
+    fn of_impact(impact: &Impact<'_>) -> Interval {
+        Interval::new(impact.from_ns, impact.until_ns, impact.to_string())
+    }
 }
 
 impl Entry {
-    fn of(entry: &TimelineEntry, rows: &Rows, run: &Run) -> Option<Entry> {
+    fn of_impact(impact: &Impact<'_>, row: usize) -> Entry {
+        Entry(
+            us(impact.from_ns),
+            row,
+            impact.workload.name(),
+            impact.text.clone(),
+            "cited",
+            Vec::new(),
+            String::new(),
+        )
+    }
+
+    fn of(entry: &TimelineEntry, rows: &Rows, run: &Run) -> Entry {
         let names = &run.outcome.names;
         let label = if entry.to.is_empty() {
             String::new()
         } else {
             (run.vocabulary.message_label)(&entry.text)
         };
-        let colour = if entry.is_fault() {
+        let colour = if !is_drawn(entry) {
+            "repetition"
+        } else if entry.is_fault() {
             "fault"
         } else if entry.evidence && entry.to.is_empty() {
             // The messages of a cited step are mostly bystanders.
@@ -140,38 +155,33 @@ impl Entry {
         let to = entry
             .to
             .iter()
-            .filter_map(|(to, at)| Some((rows.find(*to)?, at.map(us))));
-        let row = rows.find(entry.who)?;
-        let mut text = truncate(&entry.text);
-        if entry.topic == Topic::Datagram {
-            // This lets the reader search for losses.
-            text += &entry.arrival(names);
-        }
-        Some(Entry(
+            .map(|(to, at)| (rows.of_event(*to), at.map(us)));
+        Entry(
             us(entry.time),
-            row,
+            rows.of_event(entry.who),
             entry.place(names),
-            text,
+            printable(&entry.text) + &entry.arrival(names),
             colour,
             to.collect(),
             label,
-        ))
+        )
     }
 }
 
 /// Groups the events of each fault, which have the same machine and time.
 fn collect_faults(run: &Run, lanes: &Lanes, rows: &Rows) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
-    for entry in lanes
-        .entries
-        .iter()
-        .filter(|entry| entry.is_fault() && is_drawn(entry))
-    {
-        let Some(lane) = rows.find(entry.who) else {
+    for (index, entry) in lanes.entries.iter().enumerate() {
+        if !entry.is_fault() || !is_drawn(entry) {
             continue;
-        };
+        }
+        let lane = rows.of_event(entry.who);
         let from = us(entry.time);
-        let line = truncate(entry.text.trim_start_matches("fault: "));
+        let line = Line {
+            number: None,
+            text: entry.text.trim_start_matches("fault: ").into(),
+            entry: index,
+        };
         let injection = entry.injection.as_ref();
         // The initial offset of a clock is no fault.
         if entry.time == 0 && injection.is_none() {
@@ -241,11 +251,8 @@ fn find_end_ns(entry: &TimelineEntry, run: &Run, lanes: &Lanes) -> u64 {
         .min(lanes.end)
 }
 
+/// False for an event that the diagram shows only while it is selected or found.
 fn is_drawn(entry: &TimelineEntry) -> bool {
     let is_message = !entry.to.is_empty() && !entry.is_fault();
     entry.evidence || entry.kind != EntryKind::Repetition || is_message || entry.injection.is_some()
-}
-
-fn truncate(text: &str) -> String {
-    text.chars().take(TEXT_CHARS_MAX).collect()
 }

@@ -4,9 +4,11 @@
 //! new process number when it restarts or opens a session. They share a row. A machine has several
 //! rows only if its processes are concurrent.
 
-use super::{Interval, is_drawn};
+use super::Interval;
 use crate::lanes::{ClientLane, Lanes, ServerLane};
 use crate::read::Run;
+use crate::rundir::WorkloadImpact;
+use crate::system::RecordKind;
 use crate::timeline::{Actor, us};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// More servers than this fill a screen, so the rows that the verdict cites move to the top.
 const ORDERED_SERVERS_MAX: usize = 12;
 
-/// The servers, then the clients that the verdict cites, then the other clients.
+/// The servers, then the clients that the verdict cites, then the other clients, and then the
+/// workloads that have marks.
 #[derive(Serialize)]
 #[serde(transparent)]
 pub struct Rows {
@@ -29,8 +32,8 @@ struct Row {
     /// The states of a server, with their colours.
     spans: Vec<(&'static str, Interval)>,
     pauses: Vec<(f64, f64)>,
-    /// The start, end and colour of each operation of a client.
-    operations: Vec<(f64, f64, &'static str)>,
+    /// The start, end, colour and last event of each operation of a client.
+    operations: Vec<(f64, f64, &'static str, usize)>,
     #[serde(skip)]
     actors: Vec<Actor>,
 }
@@ -51,18 +54,21 @@ impl Rows {
             .collect();
         let mut clients: Vec<Row> = clients(run, lanes)
             .iter()
-            .map(|client| Row::of_client(client, &cited, lanes))
+            .map(|client| Row::of_client(client, &cited, run, lanes))
             .collect();
         // A machine may have events but no operations.
         let actors: BTreeSet<Actor> = lanes
             .entries
             .iter()
-            .filter(|entry| is_drawn(entry))
             .flat_map(|entry| entry.to.iter().map(|(to, _)| *to).chain([entry.who]))
             .collect();
         for actor in actors {
             let has_row = clients.iter().any(|row| row.actors.contains(&actor));
-            if !has_row && !matches!(actor, Actor::Server(_)) {
+            let is_member = lanes
+                .servers
+                .iter()
+                .any(|lane| Actor::Server(lane.id) == actor);
+            if !has_row && !is_member {
                 clients.push(Row::new(actor, lanes));
             }
         }
@@ -86,9 +92,42 @@ impl Rows {
         Rows { rows, indices }
     }
 
-    /// Returns the index of an actor's row. A server that is not in the scenario has none.
-    pub fn find(&self, actor: Actor) -> Option<usize> {
-        self.indices.get(&actor).copied()
+    /// Returns the index of the row of an actor that has an event, or that receives one.
+    pub fn of_event(&self, actor: Actor) -> usize {
+        self.indices[&actor]
+    }
+
+    /// Returns the index of a workload's row, which the first call adds.
+    pub fn add_workload(&mut self, workload: &WorkloadImpact) -> usize {
+        let name = workload.name();
+        let existing = self.rows.iter().position(|row| row.name == name);
+        existing.unwrap_or_else(|| {
+            self.rows.push(Row {
+                name,
+                ..Row::default()
+            });
+            self.rows.len() - 1
+        })
+    }
+}
+
+impl Client<'_> {
+    /// Returns the position in the scenario of the client's workload, if there are several.
+    fn find_workload(&self, run: &Run) -> Option<usize> {
+        let workloads @ [_, _, ..] = &run.scenario.workloads[..] else {
+            return None;
+        };
+        let first = self.processes.first()?;
+        let records = &run.history[first.records.clone()];
+        let number = records.iter().find_map(|record| match record.kind {
+            RecordKind::Connected { client, .. } if record.process == first.process => client,
+            _ => None,
+        })?;
+        let mut end: u64 = 0;
+        workloads.iter().position(|workload| {
+            end = end.saturating_add(workload.clients);
+            u64::from(number) < end
+        })
     }
 }
 
@@ -150,7 +189,7 @@ impl Row {
         }
     }
 
-    fn of_client(client: &Client<'_>, cited: &BTreeSet<Actor>, lanes: &Lanes) -> Row {
+    fn of_client(client: &Client<'_>, cited: &BTreeSet<Actor>, run: &Run, lanes: &Lanes) -> Row {
         const NAMED_MAX: usize = 2;
         let numbers = client.processes.iter().map(|lane| lane.process);
         let mut named: Vec<u32> = numbers.clone().collect();
@@ -161,13 +200,18 @@ impl Row {
         }
         let prefix = match client.owner {
             Actor::Machine(_) => format!("{}: ", lanes.names.label(client.owner)),
-            Actor::Client(_) | Actor::Server(_) => String::new(),
+            Actor::Client(_) | Actor::Server(_) => client
+                .find_workload(run)
+                .map_or(String::new(), |index| format!("workloads[{index}]: ")),
         };
         let operations = client
             .processes
             .iter()
             .flat_map(|lane| &lane.operations)
-            .map(|op| (us(op.from), us(op.until), op.completion.name()));
+            .map(|op| {
+                let last = lanes.record_entries[op.end.unwrap_or(op.invoke)];
+                (us(op.from), us(op.until), op.completion.name(), last)
+            });
         let actors = [client.owner].into_iter().chain(numbers.map(Actor::Client));
         Row {
             name: format!("{prefix}process {}", names.join(", ")),
@@ -214,7 +258,7 @@ mod tests {
         let rows = rows(&[(0, C2), (1, C1), (2, C2)]);
         assert_eq!(client_names(&rows), ["c1: process 1", "c2: process 0, 2"]);
         for actor in [Actor::Machine(2), Actor::Client(0), Actor::Client(2)] {
-            assert_eq!(rows.find(actor), Some(4));
+            assert_eq!(rows.of_event(actor), 4);
         }
     }
 

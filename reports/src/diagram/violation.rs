@@ -1,13 +1,15 @@
 //! What the diagram shows of a verdict: a mark for each cited operation or event, the links between
 //! the marks, and the time range in which the page opens.
 
+use super::impacts::Impact;
 use super::rows::Rows;
-use super::{Interval, truncate};
+use super::{Interval, Line};
 use crate::lanes::{Lanes, Operation, Span, State};
 use crate::read::Run;
 use crate::rundir::{Citation, Source, seconds};
 use crate::timeline::{Actor, cited_actor, us};
 use serde::{Serialize, Serializer};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 #[derive(Default, Serialize)]
@@ -16,7 +18,6 @@ pub struct Violation {
     links: Vec<Link>,
     /// For a liveness failure, the time without progress.
     stall: Option<Interval>,
-    window: (f64, f64),
     /// Keyed by the index of the evidence.
     #[serde(skip)]
     pub badges: BTreeMap<usize, Badge>,
@@ -33,6 +34,7 @@ pub struct Badge {
 struct Mark {
     #[serde(flatten)]
     place: Place,
+    /// A line without a number is context that the verdict does not cite.
     lines: Vec<Line>,
 }
 
@@ -46,13 +48,6 @@ struct Place {
     until: u64,
     #[serde(skip)]
     operation: Option<Operation>,
-}
-
-/// A line of a mark's label. A line without a number is context that the verdict does not cite.
-#[derive(Serialize)]
-struct Line {
-    number: Option<usize>,
-    text: String,
 }
 
 /// Joins two marks, given by their indices.
@@ -69,11 +64,12 @@ impl Violation {
         let mut violation = Violation::default();
         let mut cycle = Vec::new();
         for (index, evidence) in run.outcome.evidence().iter().enumerate() {
-            if let Some(place) = evidence
-                .cites
-                .and_then(|citation| Place::of(citation, lanes, rows))
+            if let Some(citation) = evidence.cites
+                && let Some(entry) = find_cited_entry(citation, &evidence.text, lanes)
             {
-                let badge = violation.cite(place, &evidence.text);
+                let row = rows.of_event(lanes.entries[entry].who);
+                let place = Place::of(citation, row, lanes);
+                let badge = violation.cite(place, &evidence.text, entry);
                 cycle.extend(
                     evidence
                         .dependency
@@ -84,7 +80,7 @@ impl Violation {
             }
         }
         if cycle.is_empty() {
-            violation.add_requests(run);
+            violation.add_requests(run, lanes);
             violation.links = link_by_time(&violation.marks);
         } else {
             violation.links = link_cycle(&cycle);
@@ -94,12 +90,11 @@ impl Violation {
             .outcome
             .stall_ns()
             .map(|from| Interval::new(from, until, format!("stalled since {}", seconds(from))));
-        violation.window = violation.choose_window(lanes);
         violation
     }
 
     /// Adds a line to the mark at `place`.
-    fn cite(&mut self, place: Place, text: &str) -> Badge {
+    fn cite(&mut self, place: Place, text: &str, entry: usize) -> Badge {
         let existing = self.marks.iter().position(|mark| mark.place == place);
         let mark = existing.unwrap_or_else(|| {
             let lines = Vec::new();
@@ -109,26 +104,50 @@ impl Violation {
         let number = self.badges.len() + 1;
         self.marks[mark].lines.push(Line {
             number: Some(number),
-            text: truncate(text),
+            text: text.into(),
+            entry,
         });
         Badge { number, mark }
     }
 
+    /// Marks an impact on the row of its workload. `entry` is the index of its event.
+    pub(super) fn add_impact(&mut self, impact: &Impact<'_>, row: usize, entry: usize) {
+        let place = Place {
+            lane: row,
+            from: impact.from_ns,
+            until: impact.until_ns,
+            operation: None,
+        };
+        let line = Line {
+            number: None,
+            text: impact.text.clone(),
+            entry,
+        };
+        self.marks.push(Mark {
+            place,
+            lines: vec![line],
+        });
+    }
+
     /// Shows the request above each cited response, which may not say what was requested.
-    fn add_requests(&mut self, run: &Run) {
+    fn add_requests(&mut self, run: &Run, lanes: &Lanes) {
         for mark in &mut self.marks {
             let Some(operation) = mark.place.operation else {
                 continue;
             };
-            let text = truncate(&run.history[operation.invoke].text);
-            if mark.lines.iter().all(|line| line.text != text) {
-                mark.lines.insert(0, Line { number: None, text });
+            let request = Line {
+                number: None,
+                text: run.history[operation.invoke].text.clone(),
+                entry: lanes.record_entries[operation.invoke],
+            };
+            if mark.lines.iter().all(|line| line.entry != request.entry) {
+                mark.lines.insert(0, request);
             }
         }
     }
 
     /// Returns a time range that contains all marks and the stall. The script adds a margin.
-    fn choose_window(&self, lanes: &Lanes) -> (f64, f64) {
+    pub(super) fn choose_window(&self, lanes: &Lanes) -> (f64, f64) {
         let mut times: Vec<f64> = self
             .marks
             .iter()
@@ -140,7 +159,11 @@ impl Violation {
             )
             .collect();
         // A single event, such as a crash, needs context: the events since the last fault.
-        if self.links.is_empty() && self.stall.is_none() {
+        let has_only_citations = self
+            .marks
+            .iter()
+            .all(|mark| mark.lines.iter().any(|line| line.number.is_some()));
+        if self.links.is_empty() && self.stall.is_none() && has_only_citations {
             let timeline = || lanes.timeline.iter().map(|index| &lanes.entries[*index]);
             let context = [
                 timeline().rfind(|entry| entry.is_fault()),
@@ -159,7 +182,7 @@ impl Violation {
 }
 
 impl Place {
-    fn of(Citation { time, source }: Citation, lanes: &Lanes, rows: &Rows) -> Option<Place> {
+    fn of(Citation { time, source }: Citation, row: usize, lanes: &Lanes) -> Place {
         let operation = match source {
             Source::Client { record, .. } => record.and_then(|record| {
                 lanes
@@ -172,13 +195,39 @@ impl Place {
         };
         let completed = operation.filter(|op| op.end.is_some());
         let (from, until) = completed.map_or((time, time), |op| (op.from, op.until));
-        Some(Place {
-            lane: rows.find(cited_actor(source)?)?,
+        Place {
+            lane: row,
             from,
             until,
             operation: operation.copied(),
-        })
+        }
     }
+}
+
+/// Returns the index of the event that a citation with this text refers to. A stall has none.
+fn find_cited_entry(citation: Citation, text: &str, lanes: &Lanes) -> Option<usize> {
+    if let Source::Client {
+        record: Some(record),
+        ..
+    } = citation.source
+        && let Some(entry) = lanes.record_entries.get(record)
+    {
+        return Some(*entry);
+    }
+    let who = cited_actor(citation.source)?;
+    // A broadcast has the time of its first copy, so the cited time may have no event.
+    let candidates = lanes
+        .entries
+        .iter()
+        .enumerate()
+        .filter(|(_, entry)| entry.evidence && entry.who == who);
+    let (index, _) = candidates.max_by_key(|(_, entry)| {
+        (
+            Reverse(entry.time.abs_diff(citation.time)),
+            entry.text == text,
+        )
+    })?;
+    Some(index)
 }
 
 /// Returns when the last cited server began to join its leader, which is a common origin of wrong state.
@@ -237,14 +286,14 @@ fn as_us<S: Serializer>(ns: &u64, to: S) -> Result<S::Ok, S::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::diagram::Diagram;
     use crate::rundir::{Evidence, Verdict};
     use crate::testing::Directory;
 
-    fn violation(evidence: Vec<Evidence>) -> Violation {
+    fn diagram(evidence: Vec<Evidence>) -> Diagram {
         let mut run = Directory::new().read().unwrap();
         run.outcome.verdict = Verdict::invalid("property", evidence);
-        let lanes = Lanes::of(&run);
-        Violation::of(&run, &lanes, &Rows::of(&run, &lanes))
+        Diagram::of(&run, &Lanes::of(&run))
     }
 
     fn record(index: usize) -> Evidence {
@@ -261,7 +310,11 @@ mod tests {
 
     #[test]
     fn cited_operations_are_labelled_joined_and_in_view() {
-        let shown = violation(vec!["why".into(), record(4), record(1), record(2)]);
+        let Diagram {
+            violation: shown,
+            window,
+            ..
+        } = diagram(vec!["why".into(), record(4), record(1), record(2)]);
         let numbers: Vec<Vec<_>> = shown
             .marks
             .iter()
@@ -270,7 +323,7 @@ mod tests {
         assert_eq!(numbers, [[None, Some(1)], [Some(2), Some(3)]]);
         assert_eq!(shown.marks[0].lines[0].text, "sends exists /b");
         assert_eq!(links(&shown), [(1, 0, "100.000 ms later")]);
-        assert_eq!(shown.window, (1.0e6, 1.3e6));
+        assert_eq!(window, (1.0e6, 1.3e6));
     }
 
     #[test]
@@ -280,23 +333,31 @@ mod tests {
             ..record(index)
         });
         let expected = [(0, 1, "rw"), (1, 2, "ww"), (2, 0, "wr")];
-        assert_eq!(links(&violation(cycle.into())), expected);
+        assert_eq!(links(&diagram(cycle.into()).violation), expected);
     }
 
     #[test]
     fn crash_is_shown_with_the_last_fault() {
         let crash = |host| Evidence::at(3_500_000_000, Source::of_host(host).unwrap(), "aborts");
-        let shown = violation(vec![crash("s2"), crash("s9")]);
+        let Diagram {
+            violation: shown,
+            window,
+            ..
+        } = diagram(vec![crash("s2"), crash("s9")]);
         let rows: Vec<usize> = shown.marks.iter().map(|mark| mark.place.lane).collect();
-        assert_eq!(rows, [1]);
-        assert!(shown.window.0 <= 2.0e6 && shown.window.1 >= 3.5e6);
+        assert_eq!(rows, [1, 3], "a server that the scenario lacks gets a row");
+        assert!(window.0 <= 2.0e6 && window.1 >= 3.5e6);
     }
 
     #[test]
     fn stall_lasts_until_the_end_of_the_run() {
-        let shown = violation(vec![Evidence::stall(3_000_000_000)]);
+        let Diagram {
+            violation: shown,
+            window,
+            ..
+        } = diagram(vec![Evidence::stall(3_000_000_000)]);
         let stall = shown.stall.unwrap();
         assert_eq!((stall.from, stall.until), (3.0e6, 4.0e6));
-        assert_eq!(shown.window, (3.0e6, 4.0e6));
+        assert_eq!(window, (3.0e6, 4.0e6));
     }
 }

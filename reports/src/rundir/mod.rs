@@ -43,8 +43,8 @@ pub use identity::{Check, Identity, Symptom, Wording, normalize};
 pub use impact::{ClientImpact, EXPECTATION, ImpactTotals, WorkloadImpact, WriteGap};
 pub use names::MachineNames;
 pub use outcome::{
-    Evaluations, ExcusedStop, Ops, Outcome, SystemFile, Verdict, counted, counts, counts_in_rows,
-    cpu_shares, ratio, seconds,
+    Evaluations, ExcusedStop, Ops, Origin, Outcome, SystemFile, Verdict, counted, counts,
+    counts_in_rows, cpu_shares, ratio, seconds,
 };
 pub use scenario::{Cluster, Phases};
 pub use trace::{Injection, TraceDetail, TraceEvent, TraceKind};

@@ -1,6 +1,6 @@
 //! `outcome.json`: the result of a run, with verdict, counts and fingerprint.
 //!
-//! Every field except the CPU times is a function of the scenario.
+//! Every field except the CPU times and the origin is a function of the scenario.
 
 use super::{
     AssertionCounts, ClientImpact, EXPECTATION, EventCounts, PlanWaits, TriggerOutcome,
@@ -247,6 +247,16 @@ impl fmt::Display for SystemFile {
     }
 }
 
+/// The command line that has selected a run.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Origin {
+    /// The base name of the scenario file, with the value that the command line has set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<String>,
+    /// The command that replays the run without its run directory.
+    pub replay: String,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
     pub seed: u64,
@@ -354,6 +364,9 @@ pub struct Outcome {
     /// The simulator binary that can replay the run. It may be empty in version 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
+    /// Set only in a run directory, and only if a seed and a scenario file select its run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
     /// CPU time of the run and of its repetitions; not a function of the scenario.
     #[serde(default)]
     pub cpu_ns: u64,

@@ -1,11 +1,13 @@
 //! Renders the index of a sweep. It has no script, so that it also works on a CI server that
 //! forbids scripts in artifacts.
 
-use super::{Report, page_name, plot, tables};
-use crate::html::{escape, head, prose};
+use super::tables::{self, percent};
+use super::{Report, is_empty, page_name, plot};
+use crate::html::{command, document};
 use crate::rundir::{counted, counts};
 use crate::sweep::{Failure, SweepSummary};
 use crate::system::Interpreter;
+use maud::{Html, html};
 use std::time::Duration;
 
 const STYLE: &str = include_str!("../../page/sweep.css");
@@ -16,12 +18,14 @@ const RECORDS_SHOWN: usize = 4;
 pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interpreter) -> String {
     let sections = [
         ("missing", "Missing runs", missing_runs(summary)),
+        ("settings", "Settings", tables::comparison(summary)),
         ("failures", "Failures", failures(summary, reports)),
         (
             "discovery",
             "New failures over the sweep",
             plot::discovery(summary),
         ),
+        ("clients", "Clients", tables::clients(summary)),
         ("sites", "Sites and states", tables::searches(summary)),
         ("assertions", "Assertions", tables::assertions(summary)),
         (
@@ -35,29 +39,26 @@ pub fn page(summary: &SweepSummary, reports: &[Report], interpreter: &dyn Interp
         ("excused", "Excused stops", tables::excused(summary)),
         ("coverage", "Coverage", tables::coverage(summary)),
     ];
-    let mut links = String::new();
-    let mut body = String::new();
-    for (id, title, content) in sections {
-        if !content.is_empty() {
-            links += &format!("<a href=\"#{id}\">{title}</a>\n");
-            body += &format!("<section id=\"{id}\">\n<h2>{title}</h2>\n{content}</section>\n");
-        }
-    }
+    let sections = Vec::from_iter(sections.iter().filter(|(_, _, content)| !is_empty(content)));
     let title = headline(summary);
     let class = match summary.exit_code() {
         0 => "valid",
         1 => "invalid",
         _ => "unknown",
     };
-    let mut out = head(&format!("Sweep: {title}"), STYLE);
-    out += &format!("<h1>Sweep: <span class=\"{class}\">{title}</span></h1>\n");
-    for command in &summary.commands {
-        out += &format!("<p><code>{}</code></p>\n", escape(command));
-    }
-    let commit = escape(&summary.commit);
-    out += &format!("<p>Simulator at commit <code>{commit}</code></p>\n");
-    out += &totals(summary);
-    out + &format!("<nav>\n{links}</nav>\n{body}</body>\n</html>\n")
+    let body = html! {
+        h1 { "Sweep: " span class=(class) { (title) } }
+        @for command in &summary.commands { p { code { (command) } } }
+        p { "Simulator at commit " code { (summary.commit) } }
+        (totals(summary))
+        nav {
+            @for (id, title, _) in &sections { a href={ "#" (id) } { (title) } }
+        }
+        @for (id, title, content) in &sections {
+            section id=(id) { h2 { (title) } (content) }
+        }
+    };
+    document(&format!("Sweep: {title}"), STYLE, body)
 }
 
 fn headline(summary: &SweepSummary) -> String {
@@ -80,38 +81,34 @@ fn headline(summary: &SweepSummary) -> String {
     text
 }
 
-fn totals(summary: &SweepSummary) -> String {
-    let mut out = String::new();
-    let mut tile = |name: &str, value: String, detail: String| {
-        let detail = escape(&detail);
-        out += &format!("<div><dt>{name}</dt><dd><b>{value}</b>{detail}</dd></div>\n");
+fn totals(summary: &SweepSummary) -> Html {
+    let tile = |name: &str, value: String, detail: String| {
+        html! { div { dt { (name) } dd { b { (value) } (detail) } } }
     };
-    tile("Runs", summary.runs.to_string(), counts(&summary.verdicts));
-    if let Some(last) = summary
+    let last = summary
         .failures
         .iter()
-        .max_by_key(|failure| failure.first_run)
-        && let Some(seed) = last.seeds.first()
-    {
+        .max_by_key(|failure| failure.first_run);
+    let last_failure = last.and_then(|last| {
+        let name = format!("{} {}", last.unit(), last.seeds.first()?);
         let since = counted(summary.runs.saturating_sub(last.first_run), "run");
-        tile(
+        Some(tile(
             "Last new failure",
-            format!("{} {seed}", last.unit()),
+            name,
             format!("{since} since then"),
-        );
-    }
+        ))
+    });
     let faults: u64 = summary.faults.values().sum();
-    tile(
-        "Faults injected",
-        faults.to_string(),
-        counted(summary.faults.len() as u64, "kind"),
-    );
-    tile(
-        "Virtual time",
-        duration(summary.virtual_ns),
-        format!("in {} of CPU time", duration(summary.cpu_ns)),
-    );
-    format!("<dl class=\"totals\">\n{out}</dl>\n")
+    let kinds = counted(summary.faults.len() as u64, "kind");
+    let cpu_time = format!("in {} of CPU time", duration(summary.cpu_ns));
+    html! {
+        dl.totals {
+            (tile("Runs", summary.runs.to_string(), counts(&summary.verdicts)))
+            (last_failure.unwrap_or_default())
+            (tile("Faults injected", faults.to_string(), kinds))
+            (tile("Virtual time", duration(summary.virtual_ns), cpu_time))
+        }
+    }
 }
 
 fn duration(ns: u64) -> String {
@@ -122,91 +119,71 @@ fn duration(ns: u64) -> String {
     }
 }
 
-fn command(text: &str) -> String {
-    format!("<pre class=\"command\">{}</pre>\n", escape(text))
+fn missing_runs(summary: &SweepSummary) -> Html {
+    html! {
+        @for (resume, runs) in &summary.not_run {
+            p {
+                @match runs {
+                    Some(runs) => { (counted(*runs, "run")) " left" }
+                    None => { "A shard is missing or has ended early" }
+                }
+                ". To continue:"
+            }
+            (command(&summary.with_commit(resume)))
+        }
+        @for gap in summary.other_gaps() { p { (gap) } }
+    }
 }
 
-fn missing_runs(summary: &SweepSummary) -> String {
-    let mut out = String::new();
-    for (resume, runs) in &summary.not_run {
-        let missing = match runs {
-            Some(runs) => format!("{} left", counted(*runs, "run")),
-            None => "A shard is missing or has ended early".into(),
-        };
-        out += &format!("<p>{missing}. To continue:</p>\n");
-        out += &command(&summary.with_commit(resume));
+fn idle_triggers(summary: &SweepSummary) -> Html {
+    html! {
+        @for trigger in &summary.idle_triggers { p { (trigger) " fired in no run." } }
     }
-    for gap in summary.other_gaps() {
-        out += &format!("<p>{}</p>\n", prose(&gap));
-    }
-    out
 }
 
-fn idle_triggers(summary: &SweepSummary) -> String {
-    summary
-        .idle_triggers
-        .iter()
-        .map(|trigger| format!("<p>{} fired in no run.</p>\n", prose(trigger)))
-        .collect()
+fn failures(summary: &SweepSummary, reports: &[Report]) -> Html {
+    html! {
+        @for (index, (failure, report)) in summary.failures.iter().zip(reports).enumerate() {
+            (card(summary, index + 1, failure, report))
+        }
+        @for absent in summary.describe_absent() { p { "Not seen in this sweep: " (absent) } }
+        @if let Some(error) = &summary.save_error { p { "A run was not saved: " (error) } }
+    }
 }
 
-fn failures(summary: &SweepSummary, reports: &[Report]) -> String {
-    let mut out = String::new();
-    for (index, (failure, report)) in summary.failures.iter().zip(reports).enumerate() {
-        out += &card(summary, index + 1, failure, report);
-    }
-    for absent in summary.describe_absent() {
-        out += &format!("<p>Not seen in this sweep: {}</p>\n", escape(&absent));
-    }
-    if let Some(error) = &summary.save_error {
-        out += &format!("<p>A run was not saved: {}</p>\n", escape(error));
-    }
-    out
-}
-
-fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Report) -> String {
-    let status = escape(if failure.known {
+fn card(summary: &SweepSummary, number: usize, failure: &Failure, report: &Report) -> Html {
+    let status = if failure.known {
         "known"
     } else {
         &failure.verdict
-    });
-    let mut out = format!(
-        "<article id=\"failure-{number}\" class=\"{status}\">\n\
-         <h3><span class=\"status {status}\">#{number} {status}</span> {}</h3>\n",
-        prose(&failure.heading)
-    );
-    let share = tables::percent(failure.count, summary.runs);
-    let mut facts = vec![format!(
-        "<b>{}</b> ({share})",
-        counted(failure.count, "run")
-    )];
-    if let Some((first, others)) = failure.seeds.split_first() {
-        let unit = failure.unit();
-        facts.push(format!("first {unit} <b>{first}</b>"));
-        if !others.is_empty() {
-            let others: Vec<String> = others.iter().map(u64::to_string).collect();
-            facts.push(format!("next {unit}s {}", others.join(", ")));
+    };
+    let unit = failure.unit();
+    let records = failure.records.iter().take(RECORDS_SHOWN);
+    html! {
+        article id={ "failure-" (number) } class=(status) {
+            h3 { span class={ "status " (status) } { "#" (number) " " (status) } " " (failure.heading) }
+            p {
+                b { (counted(failure.count, "run")) }
+                " (" (percent(failure.count, summary.runs)) ")"
+                @for (index, seed) in failure.seeds.iter().enumerate() {
+                    @match index {
+                        0 => { " · first " (unit) " " b { (seed) } }
+                        1 => { " · next " (unit) "s " (seed) }
+                        _ => { ", " (seed) }
+                    }
+                }
+                @for (fault, dir) in &failure.kept_by_fault { " · " (fault) ": " code { (dir) } }
+                " · "
+                @match report {
+                    Report::Written { name } => { a href=(page_name(number)) { "Report of " (name) } }
+                    Report::Missing { reason } => { "no report: " (reason) }
+                }
+            }
+            ul.records {
+                @for record in failure.advice.iter().chain(records) { li { (record) } }
+                @if failure.records.len() > RECORDS_SHOWN { li { "…" } }
+            }
+            (command(&summary.with_commit(&failure.replay)))
         }
     }
-    for (fault, dir) in &failure.kept_by_fault {
-        facts.push(format!("{}: <code>{}</code>", escape(fault), escape(dir)));
-    }
-    facts.push(match report {
-        Report::Written { name } => {
-            format!("<a href=\"{}\">Report of {name}</a>", page_name(number))
-        }
-        Report::Missing { reason } => format!("no report: {}", escape(reason)),
-    });
-    out += &format!("<p>{}</p>\n<ul class=\"records\">\n", facts.join(" · "));
-    for record in failure
-        .advice
-        .iter()
-        .chain(failure.records.iter().take(RECORDS_SHOWN))
-    {
-        out += &format!("<li>{}</li>\n", prose(record));
-    }
-    if failure.records.len() > RECORDS_SHOWN {
-        out += "<li>…</li>\n";
-    }
-    out + "</ul>\n" + &command(&summary.with_commit(&failure.replay)) + "</article>\n"
 }

@@ -9,7 +9,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
-use crate::html;
+use crate::html::{self, Surroundings};
 use crate::lanes::Lanes;
 use crate::output;
 use crate::read::{Run, read};
@@ -17,6 +17,7 @@ use crate::rundir::Error;
 use crate::summary::Summary;
 use crate::sweep::{Failure, SweepSummary};
 use crate::system::Interpreter;
+use maud::{Html, html};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -56,8 +57,8 @@ pub fn write(
     let mut reports = Vec::new();
     for (failure, path) in summary.failures.iter().zip(&pages) {
         reports.push(match first_readable_run(failure, interpreter) {
-            Ok(run) => {
-                save(path, &run_page(&run, failure, summary))?;
+            Ok((run, replay)) => {
+                save(path, &run_page(&run, replay, failure, summary))?;
                 Report::Written {
                     name: run_name(&run, failure),
                 }
@@ -96,23 +97,28 @@ fn remove_run_pages(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-fn first_readable_run(failure: &Failure, interpreter: &dyn Interpreter) -> Result<Run, String> {
+/// Returns a saved run of the failure, with the command that replays it.
+fn first_readable_run<'a>(
+    failure: &'a Failure,
+    interpreter: &dyn Interpreter,
+) -> Result<(Run, &'a str), String> {
     let mut first_error = None;
-    for dir in &failure.kept {
+    for (dir, replay) in failure.kept.iter().zip(&failure.kept_replays) {
         match read(Path::new(dir), interpreter) {
-            Ok(run) => return Ok(run),
+            Ok(run) => return Ok((run, replay)),
             Err(error) => first_error = first_error.or(Some(error)),
         }
     }
     Err(first_error.map_or("no run directory was saved".into(), String::from))
 }
 
-/// Returns the commands that replay and shrink a failure. They start from its first seed, because
-/// the reader of a page may not have the run directory.
-fn commands(failure: &Failure, sweep: &SweepSummary) -> String {
-    let mut text = sweep.with_commit(&failure.replay);
+/// Returns the commands that replay and shrink a run. They start from its seed, because the reader
+/// of a page may not have the run directory.
+fn commands(run: &Run, replay: &str, failure: &Failure, sweep: &SweepSummary) -> String {
+    let mut text = sweep.with_commit(replay);
     if !failure.is_trial
-        && let Some((simulator, source)) = failure.replay.split_once(" --seed ")
+        && !run.outcome.verdict.is_missed_expectation()
+        && let Some((simulator, source)) = replay.split_once(" --seed ")
     {
         text += &sweep.with_commit(&format!("\n{simulator} shrink --seed {source}"));
     }
@@ -127,13 +133,17 @@ fn run_name(run: &Run, failure: &Failure) -> String {
     }
 }
 
-fn run_page(run: &Run, failure: &Failure, sweep: &SweepSummary) -> String {
+fn run_page(run: &Run, replay: &str, failure: &Failure, sweep: &SweepSummary) -> String {
     let lanes = Lanes::of(run);
-    let name = run_name(run, failure);
-    let commands = html::escape(&commands(failure, sweep));
-    let navigation =
-        format!("<nav><a href=\"{INDEX}\">Sweep</a> / {name}</nav>\n<pre>{commands}</pre>\n");
-    html::page_with_navigation(run, &lanes, &Summary::of(run, &lanes), &navigation)
+    let surroundings = Surroundings {
+        navigation: html! { nav { a href=(INDEX) { "Sweep" } " / " (run_name(run, failure)) } },
+        commands: Some(commands(run, replay, failure, sweep)),
+    };
+    html::page(run, &lanes, &Summary::of(run, &lanes), &surroundings)
+}
+
+fn is_empty(part: &Html) -> bool {
+    part.clone().into_string().is_empty()
 }
 
 fn save(path: &Path, page: &str) -> Result<(), Error> {

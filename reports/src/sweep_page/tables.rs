@@ -1,10 +1,14 @@
-//! The tables of the index. Each function returns an empty string if it has nothing to show.
+//! The tables of the index. Each function renders nothing if it has nothing to show.
 
-use crate::html::{escape, prose};
-use crate::rundir::{AssertionCounts, Evaluations, EventCounts};
-use crate::search::{SiteSummary, StateCounts};
+use super::is_empty;
+use crate::checks::PropertyCounts;
+use crate::comparison::MET;
+use crate::impact_spread::{Figure, ImpactSpread};
+use crate::rundir::AssertionCounts;
+use crate::search::{SearchSummary, SiteSummary, StateCounts};
 use crate::sweep::SweepSummary;
 use crate::system::Interpreter;
+use maud::{Html, html};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -44,7 +48,7 @@ impl Status {
         }
     }
 
-    fn cell(self) -> String {
+    fn cell(self) -> Html {
         let class = match self {
             Status::Violated => "invalid",
             Status::NeverReached
@@ -54,7 +58,7 @@ impl Status {
             Status::NotReached => "neutral",
             Status::Held => "valid",
         };
-        format!("<td><span class=\"status {class}\">{self}</span></td>")
+        html! { td { span class={ "status " (class) } { (self.to_string()) } } }
     }
 }
 
@@ -65,57 +69,110 @@ pub fn percent(part: u64, whole: u64) -> String {
     }
 }
 
-fn name_cell(name: &str, detail: &str) -> String {
-    format!("<td>{} <small>{}</small></td>", prose(name), prose(detail))
+fn name_cell(name: &str, detail: &str) -> Html {
+    html! { td { (name) " " small { (detail) } } }
 }
 
-fn number_cells(numbers: &[u64]) -> String {
-    let cell = |number| format!("<td>{number}</td>");
-    numbers.iter().map(cell).collect()
+fn number_cells(numbers: &[u64]) -> Html {
+    html! { @for number in numbers { td { (number) } } }
 }
 
-/// Renders a table. Each of `rows` is the HTML of its cells.
-fn table(class: &str, columns: &[&str], rows: &[String]) -> String {
-    if rows.is_empty() {
-        return String::new();
+/// Renders a table. Each of `rows` has the cells of one row.
+fn table(class: &str, columns: &[&str], rows: &[Html]) -> Html {
+    html! {
+        @if !rows.is_empty() {
+            div.scroll {
+                table class=(class) {
+                    tr { @for column in columns { th { (column) } } }
+                    @for cells in rows { tr { (cells) } }
+                }
+            }
+        }
     }
-    format!(
-        "<table class=\"{class}\">\n<tr><th>{}</th></tr>\n<tr>{}</tr>\n</table>\n",
-        columns.join("</th><th>"),
-        rows.join("</tr>\n<tr>")
-    )
 }
 
-fn folded(summary: &str, content: &str) -> String {
-    format!("<details>\n<summary>{summary}</summary>\n{content}</details>\n")
+fn folded(summary: &str, content: Html) -> Html {
+    html! { details { summary { (summary) } (content) } }
+}
+
+/// Like [`table`], with all but the first rows folded.
+fn long_table(class: &str, columns: &[&str], rows: &[Html]) -> Html {
+    let (first, rest) = rows.split_at(rows.len().min(UNFOLDED_ROWS_MAX));
+    html! {
+        (table(class, columns, first))
+        @if !rest.is_empty() {
+            (folded(&format!("{} more", rest.len()), table(class, columns, rest)))
+        }
+    }
+}
+
+/// Renders the clients' figures, given the first columns, and their cells with the figures of each row.
+fn figures(columns: &[&str], rows: impl Iterator<Item = (Html, ImpactSpread)>) -> Html {
+    let columns = [columns, &Figure::ALL.map(Figure::name)].concat();
+    let rows = Vec::from_iter(rows.map(|(cells, spreads)| {
+        html! {
+            (cells)
+            @for figure in Figure::ALL {
+                td {
+                    @if let Some(spread) = spreads.get(figure) {
+                        "median " (figure.format(spread.median))
+                        small { "worst " (figure.format(spread.worst)) " (seed " (spread.worst_seed) ")" }
+                    }
+                }
+            }
+        }
+    }));
+    table("figures", &columns, &rows)
+}
+
+pub fn comparison(summary: &SweepSummary) -> Html {
+    html! {
+        @for comparison in &summary.comparisons {
+            @if let Some(file) = &comparison.file { h3 { (file) } }
+            (figures(
+                &[&comparison.key, MET],
+                comparison.rows.iter().map(|row| {
+                    let cells = html! { td { (row.value) } td { (row.share()) } };
+                    (cells, row.clients)
+                }),
+            ))
+        }
+    }
+}
+
+pub fn clients(summary: &SweepSummary) -> Html {
+    let rows = summary
+        .clients
+        .iter()
+        .map(|(file, spreads)| (html! { td { (file) } }, *spreads));
+    figures(&["scenario"], rows)
 }
 
 /// Renders properties or assertions, given the cells of each row by its status.
-fn checks(caption: &str, columns: &[&str], groups: BTreeMap<Status, Vec<String>>) -> String {
+fn checks(caption: &str, columns: &[&str], groups: BTreeMap<Status, Vec<Html>>) -> Html {
     if groups.is_empty() {
-        return String::new();
+        return Html::default();
     }
     let mut shown = Vec::new();
-    let mut rest = String::new();
+    let mut rest = Vec::new();
     for (status, rows) in groups {
-        let rows: Vec<String> = rows.iter().map(|row| status.cell() + row).collect();
+        let rows = Vec::from_iter(rows.iter().map(|row| html! { (status.cell()) (row) }));
         if status >= Status::Undecided && rows.len() > UNFOLDED_ROWS_MAX {
-            rest += &folded(
-                &format!("{} {status}", rows.len()),
-                &table("checks", columns, &rows),
-            );
+            let summary = format!("{} {status}", rows.len());
+            rest.push(folded(&summary, table("checks", columns, &rows)));
         } else {
             shown.extend(rows);
         }
     }
-    format!(
-        "<p>{caption}</p>\n{}{rest}",
-        table("checks", columns, &shown)
-    )
+    html! {
+        p { (caption) }
+        (table("checks", columns, &shown))
+        @for group in rest { (group) }
+    }
 }
 
-pub fn properties(summary: &SweepSummary, interpreter: &dyn Interpreter) -> String {
-    let mut groups: BTreeMap<Status, Vec<String>> = BTreeMap::new();
+pub fn properties(summary: &SweepSummary, interpreter: &dyn Interpreter) -> Html {
+    let mut groups: BTreeMap<Status, Vec<Html>> = BTreeMap::new();
     let has_evaluations = summary.checks.has_evaluations();
     for (name, counts) in &summary.checks.properties {
         let status = match (counts.violated, counts.held) {
@@ -129,12 +186,11 @@ pub fn properties(summary: &SweepSummary, interpreter: &dyn Interpreter) -> Stri
             Some(meaning) => name_cell(meaning.requires, &format!("reported as: {name}")),
             None => name_cell(name, ""),
         };
-        let numbers = number_cells(&[counts.held + counts.violated, counts.held, counts.violated]);
-        let mut row = title + &numbers;
-        if has_evaluations {
-            row += &evaluation_cells(&counts.evaluations.clone().unwrap_or_default());
-        }
-        groups.entry(status).or_default().push(row);
+        groups.entry(status).or_default().push(html! {
+            (title)
+            (number_cells(&[counts.held + counts.violated, counts.held, counts.violated]))
+            @if has_evaluations { (evaluation_cells(counts)) }
+        });
     }
     let mut columns = vec!["Result", "Property", "Checked", "Held", "Violated"];
     let caption = if has_evaluations {
@@ -148,22 +204,29 @@ pub fn properties(summary: &SweepSummary, interpreter: &dyn Interpreter) -> Stri
 }
 
 /// Renders the number of evaluations, and the exemptions with the most frequent first.
-fn evaluation_cells(counts: &Evaluations) -> String {
+fn evaluation_cells(property: &PropertyCounts) -> Html {
+    let mut counts = property.evaluations.clone().unwrap_or_default();
+    // The checker counts only in a valid history, but every violation was an evaluation.
+    counts.evaluated = counts.evaluated.max(property.held + property.violated);
     let mut exempt = Vec::from_iter(&counts.exempt);
     exempt.sort_by_key(|(_, count)| Reverse(**count));
-    let mut lines = String::new();
-    for (name, count) in exempt {
-        let share = percent(*count, counts.occasions());
-        lines += &format!("<small>{} {count} ({share})</small>", escape(name));
+    html! {
+        td { (counts.evaluated) }
+        td {
+            @for (name, count) in exempt {
+                small { (name) " " (count) " (" (percent(*count, counts.occasions())) ")" }
+            }
+        }
     }
-    format!("<td>{}</td><td>{lines}</td>", counts.evaluated)
 }
 
-pub fn assertions(summary: &SweepSummary) -> String {
-    let mut groups: BTreeMap<Status, Vec<String>> = BTreeMap::new();
+pub fn assertions(summary: &SweepSummary) -> Html {
+    let mut groups: BTreeMap<Status, Vec<Html>> = BTreeMap::new();
     for (message, counts) in &summary.checks.assertions {
-        let numbers = number_cells(&[counts.reached, counts.held, counts.violated]);
-        let row = name_cell(message, &counts.kind.to_string()) + &numbers;
+        let row = html! {
+            (name_cell(message, &counts.kind.to_string()))
+            (number_cells(&[counts.reached, counts.held, counts.violated]))
+        };
         groups
             .entry(Status::of_assertion(counts))
             .or_default()
@@ -183,51 +246,35 @@ fn bars(
     values: &BTreeMap<String, u64>,
     whole: u64,
     format: impl Fn(u64) -> String,
-) -> String {
+) -> Html {
     let mut values = Vec::from_iter(values);
     values.sort_by_key(|(_, value)| Reverse(**value));
-    let mut rows = Vec::new();
-    for (name, value) in values {
+    let rows = Vec::from_iter(values.into_iter().map(|(name, value)| {
         let width = (100.0 * *value as f64 / whole.max(1) as f64).min(100.0);
-        let bar = format!("<i style=\"width: {width:.1}%\"></i>");
-        rows.push(format!(
-            "<td>{}</td><td>{}</td><td>{bar}</td>",
-            escape(name),
-            format(*value)
-        ));
-    }
-    let columns = [columns[0], columns[1], ""];
-    let Some((first, rest @ [_, ..])) = rows.split_at_checked(UNFOLDED_ROWS_MAX) else {
-        return table("bars", &columns, &rows);
-    };
-    let rest = folded(
-        &format!("{} more", rest.len()),
-        &table("bars", &columns, rest),
-    );
-    table("bars", &columns, first) + &rest
+        html! {
+            td { (name) }
+            td { (format(*value)) }
+            td { i style=(format!("width: {width:.1}%")) {} }
+        }
+    }));
+    long_table("bars", &[columns[0], columns[1], ""], &rows)
 }
 
-fn count_bars(columns: [&str; 2], counts: &BTreeMap<String, u64>) -> String {
+fn count_bars(columns: [&str; 2], counts: &BTreeMap<String, u64>) -> Html {
     let max = counts.values().copied().max().unwrap_or(0);
     bars(columns, counts, max, |count| count.to_string())
 }
 
-fn side_by_side(charts: &[String]) -> String {
-    let charts: Vec<&str> = charts
-        .iter()
-        .map(String::as_str)
-        .filter(|chart| !chart.is_empty())
-        .collect();
-    if charts.is_empty() {
-        return String::new();
+fn side_by_side(charts: &[Html]) -> Html {
+    let charts = Vec::from_iter(charts.iter().filter(|chart| !is_empty(chart)));
+    html! {
+        @if !charts.is_empty() {
+            div.charts { @for chart in charts { div { (chart) } } }
+        }
     }
-    format!(
-        "<div class=\"charts\"><div>\n{}</div></div>\n",
-        charts.join("</div><div>\n")
-    )
 }
 
-pub fn faults(summary: &SweepSummary) -> String {
+pub fn faults(summary: &SweepSummary) -> Html {
     side_by_side(&[
         count_bars(["Injected", "Faults"], &summary.faults),
         count_bars(["Planned, but skipped", "Faults"], &summary.skipped),
@@ -236,78 +283,68 @@ pub fn faults(summary: &SweepSummary) -> String {
     ])
 }
 
-pub fn events(summary: &SweepSummary) -> String {
+pub fn events(summary: &SweepSummary) -> Html {
     if summary.event_counts.is_empty() {
-        return String::new();
+        return Html::default();
     }
     let mut kinds = Vec::from_iter(&summary.event_counts);
     kinds.sort_by_key(|(_, counts)| (counts.disturbed, counts.occurred));
-    let row = |(name, counts): &(&String, &EventCounts)| {
-        name_cell(name, "") + &number_cells(&[counts.occurred, counts.disturbed])
-    };
-    let rows = Vec::from_iter(kinds.iter().map(row));
-    let columns = ["Event", "Occurred", "Disturbed"];
-    let (first, rest) = rows.split_at(rows.len().min(UNFOLDED_ROWS_MAX));
-    let mut out = "<p>The events of the fault phases, the least disturbed first. An event is \
-                   disturbed if it triggers a fault.</p>\n"
-        .to_string();
-    out += &table("stops", &columns, first);
-    if !rest.is_empty() {
-        out += &folded(
-            &format!("{} more", rest.len()),
-            &table("stops", &columns, rest),
-        );
+    let rows = Vec::from_iter(kinds.into_iter().map(|(name, counts)| {
+        html! { (name_cell(name, "")) (number_cells(&[counts.occurred, counts.disturbed])) }
+    }));
+    html! {
+        p {
+            "The events of the fault phases, the least disturbed first. An event is disturbed if it "
+            "triggers a fault."
+        }
+        (long_table("stops", &["Event", "Occurred", "Disturbed"], &rows))
     }
-    out
 }
 
-pub fn searches(summary: &SweepSummary) -> String {
+pub fn searches(summary: &SweepSummary) -> Html {
+    html! { @for search in &summary.searches { (search_tables(search)) } }
+}
+
+fn search_tables(search: &SearchSummary) -> Html {
     let counts = |states: StateCounts| number_cells(&[states.listed, states.tried, states.failed]);
     let sites = |title: &str, sites: Vec<&SiteSummary>| {
-        let row = |site: &&SiteSummary| {
-            name_cell(&site.call, &site.functions)
-                + &number_cells(&[site.occurrences])
-                + &counts(site.states)
-        };
+        let rows = Vec::from_iter(sites.iter().map(|site| {
+            html! {
+                (name_cell(&site.call, &site.functions))
+                td { (site.occurrences) }
+                (counts(site.states))
+            }
+        }));
         let columns = ["Site", "Occurrences", "States", "Tried", "Failed"];
-        let rows = Vec::from_iter(sites.iter().map(row));
         folded(
             &format!("{title}: {}", sites.len()),
-            &table("stops", &columns, &rows),
+            table("stops", &columns, &rows),
         )
     };
-    let mut out = String::new();
-    for search in &summary.searches {
-        out += &format!(
-            "<p><code>{}</code> has tried {}.</p>\n",
-            escape(&search.command),
-            search.progress()
-        );
-        let rows = Vec::from_iter(
-            search
-                .states
-                .iter()
-                .map(|(name, states)| name_cell(name, "") + &counts(*states)),
-        );
-        out += &table("stops", &["Fault", "States", "Tried", "Failed"], &rows);
-        let (mut tried, untried): (Vec<_>, _) =
-            search.sites.iter().partition(|site| site.states.tried > 0);
-        tried.sort_by_key(|site| Reverse(site.states.failed));
-        out += &sites("Sites tried", tried);
-        out += &sites("Sites not tried", untried);
+    let rows = Vec::from_iter(
+        search
+            .states
+            .iter()
+            .map(|(name, states)| html! { (name_cell(name, "")) (counts(*states)) }),
+    );
+    let (mut tried, untried): (Vec<_>, _) =
+        search.sites.iter().partition(|site| site.states.tried > 0);
+    tried.sort_by_key(|site| Reverse(site.states.failed));
+    html! {
+        p { code { (search.command) } " has tried " (search.progress()) "." }
+        (table("stops", &["Fault", "States", "Tried", "Failed"], &rows))
+        (sites("Sites tried", tried))
+        (sites("Sites not tried", untried))
     }
-    out
 }
 
-pub fn excused(summary: &SweepSummary) -> String {
-    let rows: Vec<String> = summary
-        .excused
-        .iter()
-        .map(|excuse| {
-            name_cell(&excuse.stop.what, &excuse.stop.output)
-                + &number_cells(&[excuse.runs, excuse.seed])
-        })
-        .collect();
+pub fn excused(summary: &SweepSummary) -> Html {
+    let rows = Vec::from_iter(summary.excused.iter().map(|excuse| {
+        html! {
+            (name_cell(&excuse.stop.what, &excuse.stop.output))
+            (number_cells(&[excuse.runs, excuse.seed]))
+        }
+    }));
     table(
         "stops",
         &[
@@ -319,31 +356,20 @@ pub fn excused(summary: &SweepSummary) -> String {
     )
 }
 
-pub fn coverage(summary: &SweepSummary) -> String {
-    let mut out = String::new();
-    for (file, probes) in &summary.required_probes {
-        out += &format!("<p>{}</p>\n", escape(&format!("{file}: {probes}")));
-    }
-    for (title, names) in [
-        (
-            "Probes (rare code paths) never reached",
-            &summary.probes_not_reached,
-        ),
-        ("Messages never delivered", &summary.messages_not_delivered),
-    ] {
-        if !names.is_empty() {
-            out += &format!("<h3>{title}: {}</h3>\n<ul class=\"missed\">\n", names.len());
-            for name in names {
-                out += &format!("<li>{}</li>\n", escape(name));
+pub fn coverage(summary: &SweepSummary) -> Html {
+    let missed = |title: &str, names: &[String]| {
+        html! {
+            @if !names.is_empty() {
+                h3 { (title) ": " (names.len()) }
+                ul.missed { @for name in names { li { (name) } } }
             }
-            out += "</ul>\n";
         }
-    }
+    };
     // An assertion that has held is a probe too, but it has its own table.
     let mut probes = summary.probes.clone();
     probes.retain(|name, _| !summary.checks.assertions.contains_key(name));
     let shares = |columns, values, whole| bars(columns, values, whole, |part| percent(part, whole));
-    out + &side_by_side(&[
+    let charts = [
         shares(["Coverage goal", "Runs"], &summary.coverage_permille, 1000),
         shares(
             ["Preconditions of a liveness check held", "Time"],
@@ -352,5 +378,11 @@ pub fn coverage(summary: &SweepSummary) -> String {
         ),
         count_bars(["Probe", "Runs"], &probes),
         count_bars(["Message", "Delivered"], &summary.messages),
-    ])
+    ];
+    html! {
+        @for (file, probes) in &summary.required_probes { p { (file) ": " (probes.to_string()) } }
+        (missed("Probes (rare code paths) never reached", &summary.probes_not_reached))
+        (missed("Messages never delivered", &summary.messages_not_delivered))
+        (side_by_side(&charts))
+    }
 }

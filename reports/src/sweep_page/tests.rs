@@ -1,7 +1,7 @@
 //! Tests of a sweep's HTML page.
 
 use super::*;
-use crate::results::{Sweep, SweepRun};
+use crate::results::{Sweep, SweepRun, Variant};
 use crate::rundir::{AssertionCounts, AssertionKind, EventCounts, ExcusedStop, Verdict};
 use crate::sweep::Tally;
 use crate::testing::{Directory, HOSTILE, Records, counted_run, sweep_run};
@@ -177,10 +177,83 @@ fn early_failure_does_not_suggest_more_seeds() {
 }
 
 #[test]
-fn paired_backticks_become_code() {
-    let page = index([failing(10, "a `<b>`"), failing(11, "c `d")]);
-    assert!(page.contains("a <code>&lt;b&gt;</code>"), "{page}");
-    assert!(page.contains("c `d"), "{page}");
+fn backticks_stay() {
+    assert_shows(
+        &index([failing(10, "lacks /a`b`")]),
+        &["invalid lacks /a`b`"],
+    );
+}
+
+#[test]
+fn violated_property_has_been_evaluated() {
+    let runs = [
+        counted_run(10, "A", 7, 1),
+        failing(11, "B"),
+        failing(12, "D"),
+    ];
+    assert_shows(&index(runs), &["violated B 1 0 1 1 violated D 1 0 1 1"]);
+}
+
+#[test]
+fn page_of_a_later_seed_has_its_own_commands() {
+    let dir = Directory::new();
+    let site = TempDir::new().unwrap();
+    let runs = [(10, Path::new("deleted")), (11, dir.path())].map(|(seed, dir)| SweepRun {
+        dir: Some(dir.display().to_string()),
+        replay: format!("sim --seed {seed}"),
+        ..failing(seed, "A")
+    });
+    write(site.path(), &summary(runs), &Records).unwrap();
+    let page = fs::read_to_string(site.path().join("failure-1.html")).unwrap();
+    assert_shows(&page, &["sim --seed 11", "sim shrink --seed 11"]);
+    assert!(!page.contains("--seed 10"));
+}
+
+fn measured(seed: u64, scenario: &str, expired_sessions: u64, verdict: Verdict) -> SweepRun {
+    let mut run = sweep_run(seed, verdict);
+    run.scenario = Some(scenario.into());
+    let totals = &mut run.outcome.clients.insert(Default::default()).totals;
+    totals.expired_sessions = expired_sessions;
+    run
+}
+
+#[test]
+fn figures_of_the_clients_are_listed() {
+    let runs = [(10, 1), (11, 7), (12, 2)]
+        .map(|(seed, expired)| measured(seed, "cut.toml", expired, Verdict::Valid));
+    assert_shows(&index(runs), &["cut.toml median 2 worst 7 (seed 11)"]);
+}
+
+#[test]
+fn each_value_has_a_row_in_the_order_of_the_command_line() {
+    let mut sweep = Sweep::new("sim sweep".into(), "abc", (10, 13), (0, 1));
+    for value in ["4", "10", HOSTILE] {
+        sweep.scenarios.insert(value.into(), String::new());
+        sweep.variants.push(Variant {
+            name: value.into(),
+            file: Some(HOSTILE.into()),
+            key: HOSTILE.into(),
+            value: value.into(),
+        });
+    }
+    let mut tally = Tally::default();
+    let part = tally.expect(&sweep, 0..1, Path::new("runs"));
+    for run in [
+        measured(10, "10", 0, Verdict::Valid),
+        measured(11, "10", 0, Verdict::default()),
+        measured(10, "4", 3, Verdict::invalid("Expectation", Vec::new())),
+        measured(11, "4", 0, Verdict::Valid),
+        measured(12, "4", 0, Verdict::Valid),
+    ] {
+        tally.add(part, run);
+    }
+    let summary = tally.summary();
+    let text = Vec::from_iter(summary.to_string().split_whitespace()).join(" ");
+    let rows = "4 2 of 3 0 / 3 0 / 0 10 1 of 2, 1 undecided 0 / 0 0 / 0 <script>";
+    assert!(text.contains(rows), "{text}");
+    let page = index::page(&summary, &[], &Records);
+    assert_shows(&page, &["4 2 of 3 median 0 worst 3 (seed 10)", "0 of 0"]);
+    assert!(!page.contains("<script"), "{page}");
 }
 
 #[test]

@@ -118,13 +118,9 @@ fn stand_in(run: &Run, name: RequestName, evidence: &Evidence) -> Option<Timelin
     if evidence.cites.is_some() {
         return None;
     }
-    let connected = RecordKind::Connected {
-        session: name.session,
-    };
-    let client = run
-        .history
-        .iter()
-        .rfind(|record| record.kind == connected)?;
+    let client = run.history.iter().rfind(|record| {
+        matches!(record.kind, RecordKind::Connected { session, .. } if session == name.session)
+    })?;
     let cited = run.outcome.citations().map(|citation| citation.time).max();
     let time = cited.unwrap_or(run.outcome.failed_ns());
     Some(TimelineEntry::of_evidence(

@@ -1,5 +1,6 @@
 //! Converts the records of a history for the reports.
 
+use crate::setup::config::client_number;
 use gamekeeper_checker::explain::describe;
 use gamekeeper_checker::history::{Body, History, Op, Record, SessionEvent};
 use gamekeeper_reports::rundir::Evidence;
@@ -25,9 +26,14 @@ pub fn client_record(record: &Record) -> ClientRecord {
         Body::Return { xid, .. } => complete(xid, Completion::Failed),
         Body::Indeterminate { xid } => complete(xid, Completion::Unknown),
         Body::Notify { .. } => RecordKind::Notified,
-        Body::Session(SessionEvent::Connected { session, .. }) => {
-            RecordKind::Connected { session: *session }
-        }
+        Body::Session(SessionEvent::Connected {
+            session, address, ..
+        }) => RecordKind::Connected {
+            session: *session,
+            client: address
+                .as_deref()
+                .and_then(|address| client_number(address.parse().ok()?)),
+        },
         Body::Session(SessionEvent::Disconnected) => RecordKind::Disconnected,
         Body::Session(SessionEvent::Expired { .. }) => RecordKind::Expired,
         Body::Session(SessionEvent::Abandoned { .. }) => RecordKind::Abandoned,

@@ -4,7 +4,7 @@ use crate::record::impact::WorkloadEvents;
 use crate::scenario::{Scenario, Settings, has_generated_plan};
 use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{
-    ClientImpact, EXPECTATION, Evidence, Symptom, TriggerOutcome, Verdict, seconds,
+    ClientImpact, EXPECTATION, Evidence, Source, Symptom, TriggerOutcome, Verdict, seconds,
 };
 use gamekeeper_workload::WorkloadKind::{Logins, ReadOnly, Slow};
 use std::collections::BTreeMap;
@@ -157,12 +157,15 @@ fn describe_disconnections(events: &WorkloadEvents) -> impl Iterator<Item = Evid
         } else {
             "lost its connection to"
         };
-        let at = seconds(lost.until);
-        format!(
-            "at {at} process {} of workloads[{}] {how} server {}",
-            lost.process, events.index, lost.server
-        )
-        .into()
+        let client = Source::Client {
+            process: lost.process,
+            record: None,
+        };
+        let what = format!(
+            "a client of workloads[{}] {how} server {}",
+            events.index, lost.server
+        );
+        Evidence::at(lost.until, client, what)
     })
 }
 

@@ -195,6 +195,14 @@ pub fn client_ip(number: u32) -> IpAddr {
     IpAddr::V4(Ipv4Addr::new(10, 1, high, low))
 }
 
+/// The inverse of [`client_ip`].
+pub fn client_number(address: Ipv4Addr) -> Option<u32> {
+    let [10, 1, high, low] = address.octets() else {
+        return None;
+    };
+    u32::from_be_bytes([0, 0, high, low]).checked_sub(1)
+}
+
 /// The servers, as clients know them.
 pub fn servers_of(scenario: &Scenario) -> Vec<Server> {
     (1..=scenario.cluster.servers())

@@ -1,5 +1,6 @@
 //! The command line of the built binary: exit codes and error messages.
 
+use gamekeeper_reports::rundir::RunDir;
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
 use gamekeeper_testing::{forms, size};
@@ -533,4 +534,63 @@ fn replay_prints_the_log_of_the_servers_and_keeps_the_fingerprint() {
         times.len() > 1 && times.is_sorted_by(|a, b| a < b),
         "{text}"
     );
+}
+
+#[test]
+fn values_of_a_key_are_compared_across_shards_and_replayed() {
+    let dir = TempDir::new().unwrap();
+    let text = "cluster = { voters = 1, observers = 0 }
+        phases = { warmup_ms = 500, faults_ms = 1500 }
+        workloads = [{ kind = 'register', clients = 1, think_ms_min = 100, think_ms_max = 100 }]
+        plan = [{ at_ms = 100, for_ms = 1, fault = { kind = 'pause', target = 'server 1' } }]
+        expect.write_gap_ms_max = 700";
+    write_in(&dir, "pause.toml", text);
+    let run = |line: &str, code| {
+        let words = Vec::from_iter(line.split(' ').map(|word| word.trim_matches('\'')));
+        let output = sim_in(dir.path(), &words);
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {printed}");
+        Vec::from_iter(printed.split_whitespace()).join(" ")
+    };
+    let sweep = "sweep --scenario pause.toml --seeds 0..2 --vary plan[0].for_ms=1200,100";
+    run(&format!("{sweep} --shard 0/2"), 1);
+    let half = run("merge runs", 1);
+    let (_, resume) = half.split_once(" sweep ").unwrap();
+    let (resume, _) = resume.split_once(" # 2 left").unwrap();
+    run(&format!("sweep {resume}"), 1);
+    let results = || fs::read(dir.path().join("runs/results-0-of-2.jsonl")).unwrap();
+    let before = results();
+    assert!(run(&format!("{sweep} --shard 0/2 --resume"), 1).contains(" 100 1 of 1 "));
+    run(&format!("{sweep},200 --shard 0/2 --resume"), 2);
+    assert_eq!(results(), before);
+
+    let whole = run("merge runs", 1);
+    assert!(whole.contains(" 1200 0 of 2 1."), "{whole}");
+    assert!(whole.contains(" 100 2 of 2 0."), "{whole}");
+    let flags = "--seed 0 --scenario pause.toml --set 'plan[0].for_ms=1200' --intensity 1";
+    assert!(whole.contains(flags), "{whole}");
+    let recorded = RunDir::open(&dir.path().join("runs/seed-0-pause-1200")).unwrap();
+    let replayed = run(&format!("{flags} --verdict-only"), 1);
+    assert!(replayed.contains(&recorded.outcome().unwrap().fingerprint));
+}
+
+#[test]
+fn wrong_value_to_compare_is_reported_before_a_run() {
+    for (vary, expected) in [
+        ("timing.tick_ms", "as in timing.tick_ms=200"),
+        ("timing.tick=1", "`timing.tick`: unknown key"),
+        ("timing.tick_ms=200,soon", "with timing.tick_ms=\"soon\": "),
+        ("plan[9].for_ms=1", "has no `plan[9]`"),
+    ] {
+        let args = [
+            "sweep",
+            "--seeds",
+            "0..1",
+            "--scenario",
+            ROLLBACK,
+            "--vary",
+            vary,
+        ];
+        fails_with(&args, expected);
+    }
 }

@@ -3,7 +3,7 @@
 use super::scenario::{ScenarioArgs, read_scenario};
 use super::{amplify, put};
 use crate::rundir;
-use crate::scenario::{Scenario, replay_flags, replay_line};
+use crate::scenario::Scenario;
 use crate::shrink;
 use crate::sweep;
 use crate::{Keep, System};
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args, Debug)]
 pub(super) struct FailureArgs {
     /// The run directory. Without one, --seed and --scenario select the run.
-    #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
+    #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "setting", "intensity"])]
     pub(super) dir: Option<PathBuf>,
     #[command(flatten)]
     pub(super) source: ScenarioArgs,
@@ -130,14 +130,14 @@ impl FailureArgs {
         if let Some(dir) = &self.dir {
             return FailingRun::read(system, dir);
         }
-        let scenario = self.source.load(system)?;
-        let file = self.source.file_name();
-        let flags = replay_flags(&scenario, file.as_deref());
+        let source = self.source.read(system)?;
+        let scenario = self.source.resolve(system, &source)?;
+        let flags = source.replay_flags(&scenario);
         Ok(FailingRun {
             recorded: None,
             amplify_command: format!("{} amplify {flags}", system.command()),
-            origin: format!("`{}`", replay_line(system, &scenario, file.as_deref())),
-            name: short_name(Path::new(&sweep::run_name(scenario.seed, file.as_deref()))),
+            origin: format!("`{}`", source.replay_line(system, &scenario)),
+            name: short_name(Path::new(&source.run_name(scenario.seed))),
             scenario,
         })
     }

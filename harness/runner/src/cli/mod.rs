@@ -12,7 +12,7 @@ use self::shrink::{ShrinkArgs, run_shrink};
 use self::sweep::{SweepArgs, run_sweep};
 use self::usage::{accept_negative_numbers, parse_error_line, usage_error};
 use crate::System;
-use crate::scenario::binary_name;
+use crate::scenario::{binary_name, quoted};
 use anyhow::{anyhow, bail};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::{
@@ -311,10 +311,15 @@ impl Simulator<'_> {
             Command::Extension(command) => command.execute(&context),
             Command::Report(args) => {
                 // A test has no command line of its own.
-                if RunDir::open(&args.dir)?.outcome()?.binary != TEST_NAME {
+                let dir = RunDir::open(&args.dir)?;
+                let mut replay = None;
+                if dir.outcome()?.binary != TEST_NAME {
                     self.read_own_outcome(&args.dir)?;
+                    let path = quoted(&args.dir.display().to_string());
+                    let command = format!("{} replay {path}", binary_name());
+                    replay = dir.require_runnable().is_ok().then_some(command);
                 }
-                args.report(self.interpreter).map(|()| 0)
+                args.report(self.interpreter, replay).map(|()| 0)
             }
             Command::Merge(args) => args.merge(self.interpreter),
             Command::Diff(args) => args.diff(),

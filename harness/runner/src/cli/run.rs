@@ -4,7 +4,7 @@ use super::failure::print_timeline;
 use super::scenario::{SCENARIO_BYTES_MAX, ScenarioArgs};
 use super::{RUNS, amplify, put, verdict_or_error};
 use crate::rundir;
-use crate::scenario::{Scenario, replay_line};
+use crate::scenario::Scenario;
 use crate::shrink;
 use crate::sweep;
 use crate::{Keep, Run, System, build_info, progress};
@@ -52,9 +52,8 @@ pub(super) fn run<S: System>(
     if is_inspected && args.json {
         bail!("--json prints only one object, and no log; remove one of the options");
     }
-    let content = args.source.read(system)?;
-    let scenario = args.source.resolve(system, &content)?;
-    let file = args.source.file_name();
+    let source = args.source.read(system)?;
+    let scenario = args.source.resolve(system, &source)?;
     if let Some(dir) = &args.out {
         let inputs = [args.source.scenario.as_deref(), system.file()];
         let inputs = Vec::from_iter(inputs.into_iter().flatten());
@@ -75,7 +74,7 @@ pub(super) fn run<S: System>(
                 .context("cannot install signal handlers")?;
         }
     }
-    let run = if is_inspected {
+    let mut run = if is_inspected {
         system.inspect(&scenario, inspection)?
     } else {
         progress::show(system, || args.simulate(system, &scenario))
@@ -84,7 +83,7 @@ pub(super) fn run<S: System>(
     let dir = match &args.out {
         Some(dir) => Some(dir.clone()),
         None if code != 0 && !args.verdict_only => {
-            let name = sweep::run_name(scenario.seed, file.as_deref());
+            let name = source.run_name(scenario.seed);
             Some(rundir::choose_dir(
                 system,
                 Path::new(RUNS),
@@ -100,16 +99,16 @@ pub(super) fn run<S: System>(
             print_error(&commit_line(build_info::commit()));
         }
     } else {
-        let replay = replay_line(system, &scenario, file.as_deref());
-        if file.is_some() {
-            for (label, text) in system.describe_hidden(&scenario, &content, &run.outcome) {
+        let replay = source.replay_line(system, &scenario);
+        if !source.is_empty() {
+            for (label, text) in system.describe_hidden(&scenario, &source.content, &run.outcome) {
                 outln!("{label:<10} {text}");
             }
         }
         out!("{}", run.outcome.print(&replay, build_info::commit()));
         if code == 0
-            && let Some(text) =
-                file.and_then(|path| gamekeeper_text::read(path, SCENARIO_BYTES_MAX).ok())
+            && let Some(path) = &source.path
+            && let Ok(text) = gamekeeper_text::read(path, SCENARIO_BYTES_MAX)
             && let Some(origin) = shrink::origin_in(&text).map(Path::new)
         {
             let dir = if origin.exists() {
@@ -120,6 +119,7 @@ pub(super) fn run<S: System>(
             amplify::print_no_proof(system, dir);
         }
     }
+    run.outcome.origin = Some(source.to_origin(system, &scenario));
     // Printed before the directory is written: a full disk must not hide the verdict.
     let kept = dir.map_or(Ok(()), |dir| {
         save_run(system, &dir, &scenario, &run, args.json)

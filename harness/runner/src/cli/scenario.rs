@@ -2,7 +2,7 @@
 
 use super::values::{number_in, parse_intensity};
 use crate::System;
-use crate::scenario::{Scenario, ScenarioFile};
+use crate::scenario::{Scenario, ScenarioFile, ScenarioSource, Setting};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use std::hash::{BuildHasher, RandomState};
@@ -19,39 +19,44 @@ pub(super) struct ScenarioArgs {
     /// Use this scenario file (TOML). Values that it does not set are generated from the seed.
     #[arg(long, value_name = "FILE")]
     pub(super) scenario: Option<PathBuf>,
+    /// Set one key of the scenario, such as timing.tick_ms=200 or plan[0].for_ms=5000. It replaces the
+    /// value in --scenario.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    setting: Option<Setting>,
     /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
 }
 
 impl ScenarioArgs {
-    /// Builds the scenario. Fails if there is neither a seed nor a file.
-    pub(super) fn load<S: System>(&self, system: &S) -> anyhow::Result<Scenario<S::Settings>> {
-        self.resolve(system, &self.read(system)?)
-    }
-
-    /// Reads the scenario file, which is empty if there is only a seed.
-    pub(super) fn read(&self, system: &impl System) -> anyhow::Result<ScenarioFile> {
-        match &self.scenario {
-            Some(path) => read_scenario(system, path),
-            None if self.seed.is_some() => Ok(ScenarioFile::default()),
+    /// Reads the scenario file and applies the setting. Fails if there is neither a seed nor a file.
+    pub(super) fn read(&self, system: &impl System) -> anyhow::Result<ScenarioSource> {
+        let source = match &self.scenario {
+            Some(path) => read_source(system, path)?,
+            None if self.seed.is_some() => ScenarioSource::default(),
             None => bail!("specify a run directory DIR or --seed N (see --help)"),
+        };
+        match &self.setting {
+            Some(setting) => source.with(system, setting),
+            None => Ok(source),
         }
     }
 
     pub(super) fn resolve<S: System>(
         &self,
         system: &S,
-        file: &ScenarioFile,
+        source: &ScenarioSource,
     ) -> anyhow::Result<Scenario<S::Settings>> {
-        let prefix = self.file_name().map_or(String::new(), |name| name + ": ");
-        let scenario = file.resolve(system, self.seed, self.intensity);
-        scenario.map_err(|error| anyhow!("{prefix}{error}"))
+        source.resolve(system, self.seed, self.intensity)
     }
+}
 
-    pub(super) fn file_name(&self) -> Option<String> {
-        Some(self.scenario.as_ref()?.display().to_string())
-    }
+pub(super) fn read_source(system: &impl System, path: &Path) -> anyhow::Result<ScenarioSource> {
+    Ok(ScenarioSource {
+        path: Some(path.display().to_string()),
+        setting: None,
+        content: read_scenario(system, path)?,
+    })
 }
 
 pub(super) fn read_scenario(system: &impl System, path: &Path) -> anyhow::Result<ScenarioFile> {

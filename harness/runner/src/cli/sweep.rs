@@ -1,14 +1,14 @@
 //! The subcommand `sweep`, and what it shares with other commands that execute many runs.
 
 use super::failure::print_failure;
-use super::scenario::{random_seed, read_scenario};
+use super::scenario::{random_seed, read_source};
 use super::shrink::shrink_kept;
 use super::values::{
     default_jobs, number_in, parse_budget, parse_intensity, parse_seeds, parse_shard,
 };
 use super::{RUNS, amplify, put, verdict_or_error};
 use crate::System;
-use crate::scenario::{permille, quoted};
+use crate::scenario::{ScenarioSource, Variation, permille, quoted};
 use crate::sweep::{self, SweepOptions};
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -32,6 +32,10 @@ pub(super) struct SweepArgs {
     /// Run this scenario file (TOML), or each file in this directory, with every seed.
     #[arg(long, value_name = "FILE|DIR")]
     scenario: Option<PathBuf>,
+    /// Run every seed with each of these values of one key, and compare them. Examples:
+    /// timing.session_timeout_ms=4000,6000 or plan[0].for_ms=2000,5000.
+    #[arg(long, value_name = "KEY=VALUE,...")]
+    vary: Option<Variation>,
     /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
@@ -80,19 +84,17 @@ pub struct BatchArgs {
 pub(super) fn run_sweep(system: &mut impl System, args: &SweepArgs) -> anyhow::Result<u8> {
     let seeds = args.seeds.map_or_else(|| args.batch.random_seeds(), Ok)?;
     args.batch.share_start_time(system);
-    let mut scenarios = Vec::new();
-    let paths = args.scenario.as_deref().map(files_of).transpose()?;
-    for path in paths.unwrap_or_default() {
-        let name = path.display().to_string();
-        let file = read_scenario(system, &path)?;
+    let scenarios = args.read_scenarios(system)?;
+    for source in scenarios.iter().filter(|source| !source.is_empty()) {
         // Report an invalid scenario before the first run. Validity does not depend on the seed.
-        file.resolve(system, Some(seeds.first), args.intensity)
-            .with_context(|| name.clone())?;
-        scenarios.push((name, file));
+        source.resolve(system, Some(seeds.first), args.intensity)?;
     }
     let mut command = args.batch.sweep_command(system, seeds);
     if let Some(path) = &args.scenario {
         command += &format!(" --scenario {}", quoted(&path.display().to_string()));
+    }
+    if let Some(variation) = &args.vary {
+        command += &format!(" --vary {}", quoted(&variation.to_string()));
     }
     if let Some(intensity) = args.intensity {
         command.push_str(&format!(" --intensity {}", permille(intensity)));
@@ -111,6 +113,26 @@ pub(super) fn run_sweep(system: &mut impl System, args: &SweepArgs) -> anyhow::R
         }
     }
     report_batch(system, &args.batch, sweep::sweep(system, &options)?)
+}
+
+impl SweepArgs {
+    /// Returns each scenario file with each value of `--vary`.
+    fn read_scenarios(&self, system: &impl System) -> anyhow::Result<Vec<ScenarioSource>> {
+        let files = match &self.scenario {
+            Some(path) => files_of(path)?
+                .iter()
+                .map(|path| read_source(system, path))
+                .collect::<anyhow::Result<_>>()?,
+            None => vec![ScenarioSource::default()],
+        };
+        let Some(Variation(settings)) = &self.vary else {
+            return Ok(files);
+        };
+        files
+            .iter()
+            .flat_map(|file| settings.iter().map(|setting| file.with(system, setting)))
+            .collect()
+    }
 }
 
 impl BatchArgs {
@@ -166,7 +188,7 @@ impl BatchArgs {
             command,
             seeds,
             shard: self.shard,
-            scenarios: Vec::new(),
+            scenarios: vec![ScenarioSource::default()],
             intensity_permille: None,
             jobs: self.jobs.map_or_else(default_jobs, |jobs| jobs as usize),
             budget: self.budget,

@@ -8,6 +8,7 @@ use super::check::{
     check_support,
 };
 use super::saved::add_defaults;
+use super::setting::Setting;
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
 use crate::plan::{Target, Trigger};
@@ -45,8 +46,9 @@ impl fmt::Display for ScenarioError {
 pub struct ScenarioFile {
     table: Table,
     text: String,
-    /// The offset in `text` of each key path, such as `plan[2].fault.target`.
-    offsets: BTreeMap<String, usize>,
+    /// The offset in `text` of each key path, such as `plan[2].fault.target`. It is `None` for a key
+    /// that has been added to the file's values.
+    offsets: BTreeMap<String, Option<usize>>,
 }
 
 impl ScenarioFile {
@@ -73,6 +75,27 @@ impl ScenarioFile {
             text: text.into(),
             offsets,
         })
+    }
+
+    /// Sets one key as if the file did. Its name and value are checked later, like those of the file.
+    pub fn set(&mut self, setting: &Setting) -> Result<(), ScenarioError> {
+        setting
+            .apply(&mut self.table)
+            .map_err(|error| ScenarioError(vec![error]))?;
+        let text = toml::to_string(&self.table).expect("a table can be serialized as TOML");
+        let mut offsets = ScenarioFile::parse(&text)?.offsets;
+        for (key, offset) in &mut offsets {
+            let is_replaced = key
+                .strip_prefix(&setting.key)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
+            *offset = if is_replaced {
+                None
+            } else {
+                self.offsets.get(key).copied().flatten()
+            };
+        }
+        self.offsets = offsets;
+        Ok(())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -196,7 +219,8 @@ impl ScenarioFile {
 
     fn add_defaults(&mut self, defaults: &str) {
         let added = add_defaults(&mut self.table, defaults);
-        self.offsets.extend(added.into_iter().map(|key| (key, 0)));
+        self.offsets
+            .extend(added.into_iter().map(|key| (key, None)));
     }
 
     fn generate_rest<S: System>(
@@ -300,8 +324,8 @@ impl ScenarioFile {
             ends.map(|end| &key[..end])
                 .chain([key])
                 .rev()
-                .find_map(|key| self.offsets.get(key))
-                .map(|offset| line_of(&self.text, *offset))
+                .find_map(|key| self.offsets.get(key))?
+                .map(|offset| line_of(&self.text, offset))
         };
         let mut sorted: Vec<_> = problems.iter().map(|p| (line_of_key(&p.key), p)).collect();
         sorted.sort_by_key(|(line, _)| *line);
@@ -584,16 +608,16 @@ fn line_of(text: &str, at: usize) -> usize {
         + 1
 }
 
-fn find_offsets(path: &str, table: &DeTable<'_>, offsets: &mut BTreeMap<String, usize>) {
+fn find_offsets(path: &str, table: &DeTable<'_>, offsets: &mut BTreeMap<String, Option<usize>>) {
     for (key, value) in table {
         let path = format!("{path}{}", key.get_ref());
-        offsets.insert(path.clone(), key.span().start);
+        offsets.insert(path.clone(), Some(key.span().start));
         match value.get_ref() {
             DeValue::Table(inner) => find_offsets(&format!("{path}."), inner, offsets),
             DeValue::Array(elements) => {
                 for (index, element) in elements.iter().enumerate() {
                     let path = format!("{path}[{index}]");
-                    offsets.insert(path.clone(), element.span().start);
+                    offsets.insert(path.clone(), Some(element.span().start));
                     if let DeValue::Table(inner) = element.get_ref() {
                         find_offsets(&format!("{path}."), inner, offsets);
                     }

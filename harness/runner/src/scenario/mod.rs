@@ -9,14 +9,18 @@ mod file;
 mod print;
 mod sample;
 mod saved;
+mod setting;
+mod source;
 mod types;
 mod world;
 
 pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX, similar_names};
 pub use file::{ScenarioError, ScenarioFile};
-pub use print::{binary_name, cargo_command, permille, quoted, replay_flags, replay_line};
+pub use print::{binary_name, cargo_command, permille, quoted};
 pub use sample::WALL_OFFSET_MS_MAX;
 pub use saved::add_defaults;
+pub use setting::{Setting, Variation};
+pub use source::ScenarioSource;
 pub use types::{
     ClockSkew, DiskLatency, INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Latency, Link, Network,
     Scenario,

@@ -1,7 +1,6 @@
 //! The text form of a scenario that is printed before a run.
 
-use super::types::{INTENSITY_NORMAL, Latency, Scenario};
-use crate::System;
+use super::types::{Latency, Scenario};
 use gamekeeper_reports::rundir::{counted, counts};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -106,42 +105,4 @@ pub fn cargo_command() -> String {
     let kind = if is_example { "example" } else { "bin" };
     let cargo_run = crate::build_info::cargo("run");
     format!("{cargo_run} --{kind} {} --", binary_name())
-}
-
-/// The command that replays a run.
-pub fn replay_line<S: System>(
-    system: &S,
-    scenario: &Scenario<S::Settings>,
-    file: Option<&str>,
-) -> String {
-    format!("{} {}", system.command(), replay_flags(scenario, file))
-}
-
-/// The flags that select a run.
-pub fn replay_flags<T>(scenario: &Scenario<T>, file: Option<&str>) -> String {
-    let mut line = format!("--seed {}", scenario.seed);
-    if let Some(file) = file {
-        line.push_str(&format!(" --scenario {}", quoted(file)));
-    }
-    // With a scenario file, always print the intensity, because the file may set a different one.
-    if file.is_some() || scenario.intensity_permille != INTENSITY_NORMAL {
-        let intensity = permille(scenario.intensity_permille);
-        line.push_str(&format!(" --intensity {intensity}"));
-    }
-    line
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::TestSystem;
-
-    #[test]
-    fn replay_line_can_be_pasted_whatever_the_path() {
-        let scenario = TestSystem.generate(7, 1500);
-        let line = replay_line(&TestSystem, &scenario, Some("my runs/it's.toml"));
-        let words = shlex::split(&line).expect("the line is valid shell syntax");
-        let end = "--seed|7|--scenario|my runs/it's.toml|--intensity|1.5";
-        assert!(words.join("|").ends_with(end), "{line}");
-    }
 }
