@@ -41,8 +41,8 @@ run_speed() {
 part published "Check published Jepsen histories against their known verdicts"
 run_published() { step published ci/simulator/published.sh; }
 
-part page "Test the HTML reports of a failing run and of a sweep in a browser"
-run_page() { step page ci/simulator/page.sh; }
+part page "Test the HTML pages of runs and sweeps in a browser"
+run_page() { step page ci/simulator/browser.sh; }
 
 part mutants "Check that sweeps find each classic bug in ci/mutants"
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
