@@ -75,8 +75,7 @@ impl World {
             Box::pin(boot(runtime))
         });
         self.inner.with(|state, _| {
-            let taken = state.hosts.iter().any(|host| host.ip == ip);
-            assert!(!taken, "the address {ip} is already in use");
+            assert_unused(state, ip);
             state.net.add_host();
             state.hosts.push(Host {
                 name: name.to_string(),
@@ -87,6 +86,15 @@ impl World {
             });
             HostId::at(state.hosts.len() - 1)
         })
+    }
+
+    /// Gives a host on which no process runs another address, so that a new host can take the old one.
+    pub fn set_ip(&self, host: HostId, ip: IpAddr) {
+        self.inner.with(|state, _| {
+            assert!(!state.net.machine(host).up, "{host:?} is running");
+            assert_unused(state, ip);
+            state.host_mut(host).ip = ip;
+        });
     }
 
     /// Starts a process on a host, powering the machine on if necessary. No process may be running
@@ -265,4 +273,9 @@ impl World {
             env.trace.log(name)
         })
     }
+}
+
+fn assert_unused(state: &State, ip: IpAddr) {
+    let taken = state.hosts.iter().any(|host| host.ip == ip);
+    assert!(!taken, "the address {ip} is already in use");
 }

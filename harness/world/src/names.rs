@@ -5,7 +5,7 @@ use super::host_id::HostId;
 use super::hosts::World;
 use gamekeeper_io::simulated::Key;
 use gamekeeper_io::time::NS_PER_MS;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How the name servers respond, ordered from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -38,6 +38,8 @@ pub(super) struct Names {
     /// Host names that resolve in addition to the names of the hosts themselves.
     aliases: BTreeMap<String, HostId>,
     moves: BTreeMap<String, Move>,
+    /// The hosts for which no alias resolves.
+    outsiders: BTreeSet<HostId>,
     pub(super) lookups: Lookups,
 }
 
@@ -45,6 +47,7 @@ impl Names {
     /// The answer that `host` gets for an alias.
     pub(super) fn answer(&self, host: HostId, name: &str, now_ns: u64) -> Option<HostId> {
         match self.moves.get(name) {
+            _ if self.outsiders.contains(&host) => None,
             Some(moved) if moved.is_unknown_to(host, now_ns) => {
                 let keeps_old = moved.key.and(host.index() as u64).and(2).chance(500);
                 if keeps_old { moved.old } else { None }
@@ -80,6 +83,12 @@ impl World {
             };
             state.names.moves.insert(name.to_string(), moved);
         });
+    }
+
+    /// Makes no alias resolve for `host`, as if it were in another DNS domain.
+    pub fn hide_aliases_from(&self, host: HostId) {
+        self.inner
+            .with(|state, _| state.names.outsiders.insert(host));
     }
 
     /// The names for which `host` still gets a stale answer, or none.

@@ -46,6 +46,8 @@ pub struct Links {
     closed: Vec<LinkId>,
     /// The addresses that the process has dialled successfully.
     pub reached: BTreeSet<Arc<str>>,
+    /// The sender of the first status that has arrived.
+    pub first_peer: Option<ServerId>,
     /// When each peer was last heard on a link between a learner and its leader.
     heard_ns: BTreeMap<ServerId, u64>,
 }
@@ -127,6 +129,7 @@ impl Links {
                 if let Some(link) = self.all.get_mut(&link) {
                     link.status = Some(message.clone());
                     link.status_ns = Some(seen.at_ns);
+                    self.first_peer.get_or_insert(link.peer);
                 }
             }
             Fact::Input(Input::LinkDown { link }) | Fact::Output(_, Output::LinkClose { link }) => {

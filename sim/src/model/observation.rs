@@ -257,6 +257,11 @@ pub enum Fact<'a> {
     AddressReused {
         chosen: Option<ServerId>,
     },
+    /// A server of another deployment has had this member's IP address. `reached_by` is the first member
+    /// that has sent it a status.
+    IpReused {
+        reached_by: Option<ServerId>,
+    },
     /// `gamekeeper recover` has replaced the ensemble that clients use.
     EnsembleReplaced(EnsembleId),
     /// Whether the new ensemble has a node that its surviving server had.

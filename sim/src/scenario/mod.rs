@@ -35,7 +35,7 @@ pub use event_kind::{Change, EventKind, FileKind, MessageKind, Stage};
 pub use feature::Feature;
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use limits::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN};
-pub use operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
+pub use operator::{Action, Divergence, HealthProbe, Operator, PlannedAction, Stranger};
 pub use types::{Expect, Kind, PeerLinks, Scenario, Settings, Sizes, Start, Timing, Workload};
 
 pub(crate) use complete::complete;

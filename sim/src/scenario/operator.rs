@@ -118,6 +118,9 @@ pub enum Action {
         #[serde(default)]
         restored: bool,
     },
+    /// Stops a server and removes its DNS record, as for a pending pod. Meanwhile a server of another
+    /// deployment has its IP address, which the peers have cached.
+    ReuseIp { target: Target, stranger: Stranger },
     /// Stops all members, gives each a new host name, and starts them.
     MoveAll {},
     /// Replaces a disk and keeps the file. Prefers a server whose stale file lists only itself.
@@ -164,6 +167,22 @@ pub enum Action {
     },
 }
 
+/// A server of another deployment that has a member's server id. It resolves none of the members' names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stranger {
+    /// It is empty, and its file has the members' names and a wildcard line.
+    SameNames,
+    /// It is empty, and its file lists only itself, under a name of its own.
+    Lone,
+    /// It has a copy of the member's disk, and a file with other names.
+    Restored,
+}
+
+impl Stranger {
+    pub const ALL: [Stranger; 3] = [Stranger::SameNames, Stranger::Lone, Stranger::Restored];
+}
+
 /// What a rollout waits for before it continues with the next server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
@@ -207,6 +226,7 @@ impl Action {
             | Action::ChangeRole { target }
             | Action::Move { target }
             | Action::ReuseAddress { target, .. }
+            | Action::ReuseIp { target, .. }
             | Action::ReplaceDisk { target }
             | Action::Transfer { target }
             | Action::LowDisk { target, .. }

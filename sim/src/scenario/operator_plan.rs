@@ -1,7 +1,7 @@
 //! Generates the operator's files and plan.
 
 use super::feature::Feature;
-use super::operator::{Action, Divergence, HealthProbe, Operator, PlannedAction};
+use super::operator::{Action, Divergence, HealthProbe, Operator, PlannedAction, Stranger};
 use super::types::Scenario;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
@@ -20,6 +20,8 @@ const ROLLOUT_PERMILLE: u64 = 120;
 const READ_ONLY_ROLLOUT_PERMILLE: u64 = 600;
 /// Share of the operator plans with a rollout that waits only for the client port.
 const PORT_ROLLOUT_PERMILLE: u64 = 150;
+/// Share of the operator plans that give a member's IP address to another deployment.
+const STRANGER_PERMILLE: u64 = 150;
 /// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
 /// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
@@ -65,6 +67,9 @@ pub(super) fn add_plan(scenario: &mut Scenario, file: &ScenarioFile, named: &[Fe
         let is_set = |key: &str| file.has_key(key) || key == "cluster.voters" && keeps_voters;
         generate_plan(scenario, &is_set);
         add_rollout(scenario);
+    }
+    if is_generated {
+        add_stranger(scenario);
     }
 }
 
@@ -197,6 +202,23 @@ fn add_rollout(scenario: &mut Scenario) {
     plan.push(PlannedAction {
         at_ms: rng.range(0, faults_ms / 4),
         action: Action::ReplaceAllDisks { probe, failover },
+    });
+    plan.sort_by_key(|planned| planned.at_ms);
+}
+
+/// Adds the reuse of a member's IP address to some plans.
+fn add_stranger(scenario: &mut Scenario) {
+    let rng = &mut fork(scenario.seed, "stranger");
+    let faults_ms = scenario.phases.faults_ms.min(MS_MAX);
+    if scenario.cluster.voters < 2 || faults_ms == 0 || !rng.chance(STRANGER_PERMILLE) {
+        return;
+    }
+    let target = generate_target(rng, scenario.cluster);
+    let stranger = rng.pick(&Stranger::ALL);
+    let plan = &mut scenario.settings.operator.plan;
+    plan.push(PlannedAction {
+        at_ms: rng.range(0, faults_ms / 2),
+        action: Action::ReuseIp { target, stranger },
     });
     plan.sort_by_key(|planned| planned.at_ms);
 }

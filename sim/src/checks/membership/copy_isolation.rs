@@ -1,5 +1,6 @@
 //! `CopyIsolation`: an ensemble and its restored copy never dial each other, and a server of another
-//! deployment that inherits a member's address never chooses a leader.
+//! deployment that inherits a member's address never chooses a leader. If it inherits only the IP
+//! address, it receives no status.
 
 use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
@@ -14,7 +15,11 @@ struct CopyIsolation;
 inventory::submit!(Registration::new::<CopyIsolation>(
     &[Invariant::CopyIsolation],
     Lifetime::Run,
-    &[FactKind::CopyDials, FactKind::AddressReused]
+    &[
+        FactKind::CopyDials,
+        FactKind::AddressReused,
+        FactKind::IpReused
+    ]
 ));
 
 impl Check for CopyIsolation {
@@ -34,6 +39,15 @@ impl Check for CopyIsolation {
                 });
                 findings.forbid(Invariant::CopyIsolation, found.map(Evidence::from));
             }
+            Fact::IpReused { reached_by } => {
+                let found = reached_by.map(|peer| {
+                    seen.cite(format!(
+                        "had no DNS record, and server {peer} sent its status to a server of another \
+                         deployment at the same IP address"
+                    ))
+                });
+                findings.forbid(Invariant::CopyIsolation, found);
+            }
             _ => {}
         }
     }
@@ -51,6 +65,16 @@ mod tests {
         script.report_of(1, Fact::CopyDials(0));
         script.assert_holds(Invariant::CopyIsolation);
         script.report_of(2, Fact::CopyDials(1));
+        script.assert_violates(Invariant::CopyIsolation);
+    }
+
+    #[test]
+    fn server_at_a_reused_ip_address_receives_no_status() {
+        let mut script = Script::checking(Invariant::CopyIsolation);
+        script.report_of(1, Fact::IpReused { reached_by: None });
+        script.assert_holds(Invariant::CopyIsolation);
+        let reached_by = Some(ServerId(2));
+        script.report_of(1, Fact::IpReused { reached_by });
         script.assert_violates(Invariant::CopyIsolation);
     }
 

@@ -7,7 +7,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
 use crate::model::voter_sets::VoterSet;
 use crate::run::commands::Commands;
-use crate::scenario::{Action, HealthProbe, PlannedAction, Scenario, election_ms_max};
+use crate::scenario::{Action, HealthProbe, PlannedAction, Scenario, Stranger, election_ms_max};
 use crate::setup::config::disk_reserve_bytes;
 use crate::setup::deployment::{Deployment, Replacement, Roster, ServerFile};
 use crate::setup::exemption::Exemption;
@@ -90,6 +90,7 @@ impl Situation<'_> {
             Action::ReuseAddress { target, restored } => {
                 self.reuse_address(self.member(target), restored)
             }
+            Action::ReuseIp { target, stranger } => self.reuse_ip(self.member(target), stranger),
             Action::Add { count, absentee } => self.add(count, absentee),
             Action::Remove {
                 target,
@@ -375,6 +376,23 @@ impl Situation<'_> {
         steps.extend(others);
         steps.push(Step::StopCopy);
         Ok(steps)
+    }
+
+    fn reuse_ip(&mut self, server: ServerId, stranger: Stranger) -> Steps {
+        // A copy of a lone server could have its original's file, and then looks like a restart.
+        if self.current.voters.len() < 2 {
+            return Err(WRONG_SIZE);
+        }
+        // A lone stranger bootstraps after `syncLimit`, and is dialled before and after that.
+        let timing = &self.scenario.settings.timing;
+        let sync_limit_ms = timing.sync_limit * timing.tick_ms;
+        Ok(vec![
+            Step::Stop(server),
+            Step::StartStranger(server, stranger),
+            Step::Sleep(self.rng.range(sync_limit_ms / 2, 2 * sync_limit_ms)),
+            Step::StopStranger,
+            Step::Start(server),
+        ])
     }
 
     fn move_all(&mut self) -> Vec<Step> {

@@ -9,13 +9,14 @@ mod actions;
 mod client;
 mod copy;
 mod recovery;
+mod stranger;
 mod transfer;
 
 use super::hosts::WorldBuilder;
 use crate::model::cluster::ClusterModel;
 use crate::model::observation::Fact;
 use crate::model::servers::ServerModel;
-use crate::scenario::{Action, PlannedAction, election_ms_max};
+use crate::scenario::{Action, PlannedAction, Stranger, election_ms_max};
 use crate::setup::config::name_lag_ms_max;
 use crate::setup::deadline::Deadline;
 use crate::setup::deployment::{Deployment, Line, Replacement, Roster, ServerFile};
@@ -33,6 +34,7 @@ use gamekeeper_workload::Recorder;
 use gamekeeper_world::{HostId, lock};
 use std::collections::VecDeque;
 use std::ops::Deref;
+use stranger::ReusedIp;
 
 /// How often the operator checks a condition that it waits for.
 const POLL_MS: u64 = 50;
@@ -118,6 +120,10 @@ enum Step {
     },
     AwaitCopy,
     StopCopy,
+    /// Removes a stopped server's DNS record, and starts a stranger at its IP address.
+    StartStranger(ServerId, Stranger),
+    /// Stops the stranger, and gives the address and the record back.
+    StopStranger,
     AwaitTransfer(transfer::Transfer),
     /// Limits the capacity that a disk uses to compute its free space. The pair is
     /// `(permille, spare)`, and the limit is `permille` thousandths of the used space plus `spare`
@@ -155,6 +161,7 @@ pub struct Operator {
     /// The host of the most recent client.
     client: Option<HostId>,
     copy: Option<RestoredCopy>,
+    reused_ip: Option<ReusedIp>,
     /// Makes new host names and addresses unique.
     serial: u16,
 }
@@ -172,6 +179,7 @@ impl Operator {
             are_faults_over: false,
             client: None,
             copy: None,
+            reused_ip: None,
             serial: 0,
         }
     }
@@ -546,6 +554,14 @@ impl Operator {
                 return !self.model().servers().iter().any(rejects);
             }
             Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
+            Step::StartStranger(server, stranger) => {
+                self.serial += 1;
+                let member = self.host(*server);
+                let reused =
+                    ReusedIp::begin(&self.builder, *server, member, *stranger, self.serial);
+                self.reused_ip = Some(reused);
+            }
+            Step::StopStranger => self.reused_ip.take().into_iter().for_each(ReusedIp::end),
         }
         true
     }
