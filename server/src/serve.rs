@@ -83,6 +83,7 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         events: link_events,
         link_log: Mutex::default(),
         peers: Mutex::default(),
+        identity: Mutex::default(),
         is_recovering: true.into(),
         known_addresses: Default::default(),
         auth_failures: Default::default(),

@@ -5,6 +5,7 @@ pub(crate) mod cached_map;
 pub mod event;
 pub mod fair_queue;
 pub mod feature_level;
+pub mod identity;
 pub mod ids;
 pub mod invariant;
 mod inventory;

@@ -128,6 +128,13 @@ pub enum Problem {
     )]
     BootstrapListens,
     #[error(
+        "this server is empty, and servers {} expect a member of their ensemble at its IP address. It joins them \
+         once its name resolves for them. If they belong to another deployment, give this server a host name of its \
+         own in its server.N line, and restart it",
+        id_list(.0)
+    )]
+    BootstrapExpected(Vec<ServerId>),
+    #[error(
         "this server is empty and gamekeeper.bootstrap=false: it waits for an existing ensemble. Remove the \
          setting to create a new one"
     )]

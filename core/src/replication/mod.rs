@@ -230,6 +230,10 @@ impl Replication {
         self.step(now, input);
     }
 
+    pub fn guess_rejected(&mut self, now: Now, peer: ServerId) {
+        self.step(now, ZabInput::GuessRejected { peer });
+    }
+
     pub fn link_message(&mut self, now: Now, link: LinkId, message: &Bytes, out: &mut Outbox) {
         match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),

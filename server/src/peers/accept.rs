@@ -3,12 +3,13 @@
 use super::auth::{self, LinkKeys};
 use super::dial::{check_certificate, within};
 use super::error::LinkError;
+use super::guess::{self, Guess};
 use super::hello::{HELLO_BYTES, Hello};
 use super::read_ahead::permit;
 use super::reader::read_link;
 use super::records::RecordReader;
 use super::shared::{LinkEvent, Shared};
-use gamekeeper_core::base::LinkId;
+use gamekeeper_core::base::{LinkId, ServerId};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -47,7 +48,7 @@ pub(crate) async fn handle_link<R: Runtime>(
             Either::Second(Ok(identity)) => identity,
             // Probably a port scan or a health check, so it is logged only at debug level.
             Either::Second(Err(error)) if !error.is_misconfiguration() => {
-                debug!(%addr, %error, "quorum port connection ended before the hello");
+                debug!(%addr, %error, "quorum port connection ended during the handshake");
                 return;
             }
             // During recovery the server does not know its peers' hosts yet, so even a valid
@@ -98,5 +99,32 @@ async fn exchange_hellos<R: Runtime>(
     let failures = &shared.auth_failures;
     let clock = || shared.runtime.now();
     let keys = auth::accept(read, write, hello, auth, failures, addr.ip(), clock).await?;
+    if hello.has_expectation(&hello.reply()) {
+        check_guess(shared, read, write, hello.from).await?;
+    }
     Ok((hello, keys))
+}
+
+/// Fails unless `peer`, which has guessed this server's address, expects this process.
+async fn check_guess<R: Runtime>(
+    shared: &Shared<R>,
+    read: &mut R::Read,
+    write: &mut R::Write,
+    peer: ServerId,
+) -> Result<(), LinkError> {
+    let guess = Guess::read(read).await?;
+    let Some(own) = shared.identity().clone() else {
+        // A recovering server closes every link. After a rejection, the peer would not retry until its
+        // lookup has ended, which takes long in a DNS outage.
+        guess::reply(write, true).await?;
+        return Err(LinkError::Closed);
+    };
+    if guess.is_met_by(&own) {
+        return guess::reply(write, true).await;
+    }
+    if guess.may_mean(&own) {
+        let _ = shared.events.send(LinkEvent::GuessRejected { peer }).await;
+    }
+    guess::reply(write, false).await?;
+    Err(LinkError::Unexpected)
 }

@@ -83,7 +83,9 @@ impl Transcript {
         dialler_nonce: &Block,
     ) -> Transcript {
         let mut mac = keyed(&login.key);
-        mac.update(&hello.encode());
+        // Version 14 computes the transcript without this flag.
+        let is_guess = false;
+        mac.update(&Hello { is_guess, ..hello }.encode());
         mac.update(&reply.encode());
         mac.update(acceptor_nonce);
         mac.update(dialler_nonce);
@@ -113,7 +115,7 @@ impl Transcript {
     }
 }
 
-async fn receive<const N: usize>(
+pub(super) async fn receive<const N: usize>(
     read: &mut (impl AsyncRead + Unpin),
 ) -> Result<[u8; N], LinkError> {
     let mut bytes = [0; N];
@@ -121,26 +123,29 @@ async fn receive<const N: usize>(
     Ok(bytes)
 }
 
-async fn send(write: &mut (impl AsyncWrite + Unpin), parts: &[&[u8]]) -> Result<(), LinkError> {
+pub(super) async fn send(
+    write: &mut (impl AsyncWrite + Unpin),
+    parts: &[&[u8]],
+) -> Result<(), LinkError> {
     write.write_all(&parts.concat()).await?;
     Ok(write.flush().await?)
 }
 
 /// Performs the handshake of the dialling server. `hello` must ask for authentication if `auth` has
-/// a login.
+/// a login. Returns the reply and the keys.
 pub(crate) async fn dial(
     read: &mut (impl AsyncRead + Unpin),
     write: &mut (impl AsyncWrite + Unpin),
     hello: Hello,
     auth: Option<&PeerAuth>,
     now: Now,
-) -> Result<LinkKeys, LinkError> {
+) -> Result<(Hello, LinkKeys), LinkError> {
     let login = auth.and_then(|auth| Some((auth.login.as_ref()?, &auth.nonces)));
     send(write, &[&hello.encode()]).await?;
     let reply = Hello::decode(&receive::<HELLO_BYTES>(read).await?)?;
     hello.check_reply(&reply)?;
     let (login, nonces) = match (login, reply.authenticates) {
-        (None, false) => return Ok(LinkKeys::default()),
+        (None, false) => return Ok((reply, LinkKeys::default())),
         (None, true) => return Err(AuthError::Demanded(hello.to).into()),
         (Some(_), false) => return Err(AuthError::Disabled(hello.to).into()),
         (Some(login), true) => login,
@@ -150,9 +155,10 @@ pub(crate) async fn dial(
     let proof = transcript.derive(Label::DiallerProof);
     send(write, &[&nonce, &hash_of(&login.user), &proof]).await?;
     match receive(read).await {
-        Ok(proof) if transcript.is_proof_valid(Label::AcceptorProof, &proof) => {
-            Ok(transcript.keys(Label::DiallerKey, Label::AcceptorKey))
-        }
+        Ok(proof) if transcript.is_proof_valid(Label::AcceptorProof, &proof) => Ok((
+            reply,
+            transcript.keys(Label::DiallerKey, Label::AcceptorKey),
+        )),
         Ok(_) => Err(AuthError::Impostor(login.user.clone()).into()),
         Err(LinkError::Closed) => Err(AuthError::Rejected(login.user.clone()).into()),
         Err(error) => Err(error),

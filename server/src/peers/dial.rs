@@ -4,12 +4,14 @@
 use super::addresses::KnownAddresses;
 use super::auth::{self, LinkKeys};
 use super::error::LinkError;
+use super::guess::Guess;
 use super::hello::Hello;
 use super::read_ahead::ReadPermit;
 use super::reader::read_link;
 use super::records::RecordReader;
 use super::shared::{LinkEvent, Shared};
 use crate::config::HostConfig;
+use gamekeeper_core::base::identity::Expectation;
 use gamekeeper_core::base::{LinkId, ServerId};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::future::{Future, poll_fn};
@@ -57,7 +59,8 @@ pub(crate) async fn within<R: Runtime, T>(
 }
 
 /// Handles a dialled link: connects, exchanges hellos, then reads messages until the link ends.
-/// `name` is resolved, and the cache is used or changed, only if `resolved` is empty.
+/// `name` is resolved, and the cache is used or changed, only if `resolved` is empty. See
+/// [`Output::Dial`](gamekeeper_core::base::Output::Dial) for `expectation`.
 pub(crate) async fn dial<R: Runtime>(
     shared: Arc<Shared<R>>,
     permit: ReadPermit,
@@ -65,6 +68,7 @@ pub(crate) async fn dial<R: Runtime>(
     hello: Hello,
     name: Arc<str>,
     mut resolved: Vec<SocketAddr>,
+    expectation: Option<Expectation>,
 ) {
     let peer = hello.to;
     let refresh = || {
@@ -76,9 +80,9 @@ pub(crate) async fn dial<R: Runtime>(
     let config = &shared.config;
     let connecting = async {
         if resolved.is_empty() {
-            connect(runtime, config, known, hello, &name, refresh).await
+            connect(runtime, config, known, hello, &name, expectation, refresh).await
         } else {
-            connect_to_any(runtime, config, hello, &name, &mut resolved).await
+            connect_to_any(runtime, config, hello, &name, expectation, &mut resolved).await
         }
     };
     let Established {
@@ -173,41 +177,47 @@ pub(crate) struct Established<R: Runtime> {
 }
 
 /// Connects to one of the addresses of `name`. If the name does not resolve promptly, its cached
-/// addresses are tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if a
-/// cached address connects while the lookup is still pending. An error includes the address that
-/// failed.
+/// addresses are tried meanwhile with the `expectation`, so an ensemble survives a DNS outage. `refresh`
+/// is called if a cached address connects while the lookup is still pending. An error includes the
+/// address that failed.
 pub(crate) async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
     known: &KnownAddresses,
     hello: Hello,
     name: &Arc<str>,
+    expectation: Option<Expectation>,
     refresh: impl FnOnce(),
 ) -> Result<Established<R>, (String, LinkError)> {
     let mut resolve = pin!(look_up(runtime, config, name));
     let mut resolved = None;
     let mut cached = known.get(hello.to, name);
-    if !cached.is_empty() {
+    let mut rejection = None;
+    if !cached.is_empty() && expectation.is_some() {
         let wait = runtime.sleep_until(runtime.now().mono.plus_ms(RESOLVE_WAIT_MS));
         if let Either::First(result) = race(resolve.as_mut(), wait).await {
             resolved = Some(result);
         }
-        if !matches!(resolved, Some(Ok(_)))
-            && let Ok(halves) = connect_to_any(runtime, config, hello, name, &mut cached).await
-        {
-            if resolved.is_none() {
-                refresh();
+        if !matches!(resolved, Some(Ok(_))) {
+            match connect_to_any(runtime, config, hello, name, expectation, &mut cached).await {
+                Ok(halves) => {
+                    if resolved.is_none() {
+                        refresh();
+                    }
+                    return Ok(halves);
+                }
+                Err(failure @ (_, LinkError::Unexpected)) => rejection = Some(failure),
+                Err(_) => {}
             }
-            return Ok(halves);
         }
     }
     let addrs = match resolved {
         Some(result) => result,
         None => resolve.await,
     };
-    let mut addrs = addrs.map_err(|error| (name.to_string(), error))?;
+    let mut addrs = addrs.map_err(|error| rejection.unwrap_or((name.to_string(), error)))?;
     addrs.sort_by_key(|addr| cached.first() != Some(addr));
-    let halves = connect_to_any(runtime, config, hello, name, &mut addrs).await?;
+    let halves = connect_to_any(runtime, config, hello, name, None, &mut addrs).await?;
     known.set(hello.to, name, addrs);
     Ok(halves)
 }
@@ -219,6 +229,7 @@ async fn connect_to_any<R: Runtime>(
     config: &HostConfig,
     hello: Hello,
     name: &Arc<str>,
+    expectation: Option<Expectation>,
     addrs: &mut [SocketAddr],
 ) -> Result<Established<R>, (String, LinkError)> {
     let mut left = addrs.to_vec();
@@ -228,7 +239,8 @@ async fn connect_to_any<R: Runtime>(
     );
     while !left.is_empty() {
         let (addr, connected) = race_connections(runtime, config, &left).await;
-        let link = async { handshake(runtime, config, hello, name, addr, connected?).await };
+        let link =
+            async { handshake(runtime, config, hello, name, expectation, addr, connected?).await };
         match link.await {
             Ok(halves) => {
                 addrs.sort_by_key(|other| *other != addr);
@@ -278,12 +290,25 @@ async fn handshake<R: Runtime>(
     config: &HostConfig,
     hello: Hello,
     name: &Arc<str>,
+    expectation: Option<Expectation>,
     remote: SocketAddr,
     (mut read, mut write): (R::Read, R::Write),
 ) -> Result<Established<R>, LinkError> {
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let auth = config.peer_auth.as_ref();
-    let handshake = auth::dial(&mut read, &mut write, hello, auth, runtime.now());
+    let is_guess = expectation.is_some();
+    let hello = Hello { is_guess, ..hello };
+    let handshake = async {
+        let (reply, keys) = auth::dial(&mut read, &mut write, hello, auth, runtime.now()).await?;
+        // A peer of version 14 is not asked, or a rollback during a DNS outage would cut it off.
+        if let Some(expectation) = expectation
+            && hello.has_expectation(&reply)
+        {
+            let guess = Guess::new(expectation, name);
+            guess.confirm(&mut read, &mut write).await?;
+        }
+        Ok(keys)
+    };
     let keys = within(runtime, config.hello_ms_max, handshake).await?;
     Ok(Established {
         read,

@@ -15,6 +15,10 @@ pub(crate) enum LinkError {
     Timeout(u64),
     #[error("the DNS lookup timed out after {0} ms")]
     LookupTimeout(u64),
+    #[error(
+        "another process has the peer's last known IP address; waiting for its name to resolve"
+    )]
+    Unexpected,
     /// The peer's hello was rejected.
     #[error("{0}")]
     Hello(#[from] HelloError),
@@ -45,7 +49,10 @@ impl LinkError {
     /// Whether the error indicates misconfiguration. Timeouts and closed connections are routine.
     pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
-            LinkError::Timeout(_) | LinkError::LookupTimeout(_) | LinkError::Closed => false,
+            LinkError::Timeout(_)
+            | LinkError::LookupTimeout(_)
+            | LinkError::Closed
+            | LinkError::Unexpected => false,
             // A TLS error, such as a rejected certificate.
             LinkError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             LinkError::Hello(_) | LinkError::Auth(_) | LinkError::Certificate { .. } => true,

@@ -15,6 +15,9 @@ use thiserror::Error;
 /// The first bytes of a hello.
 pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 
+/// The first version in which a dial to a guessed address names the process that it expects.
+const EXPECTATION_VERSION: u16 = 15;
+
 /// The first three bytes of a TLS connection: a handshake, in the format of TLS 1.0.
 const TLS_PREFIX: u32 = 0x16_03_01;
 
@@ -29,7 +32,7 @@ impl Versions {
     /// The versions of this release. They must include the newest version of the previous release.
     pub const SUPPORTED: Versions = Versions {
         oldest: 14,
-        newest: 14,
+        newest: 15,
     };
 
     /// Returns the version of a link, which is the newest one that both servers speak.
@@ -67,6 +70,8 @@ pub struct Hello {
     pub authenticates: bool,
     /// The sender's protocol versions.
     pub versions: Versions,
+    /// The dialling server has guessed the address. Version 14 ignores this flag.
+    pub is_guess: bool,
 }
 
 /// Why a hello was rejected.
@@ -113,6 +118,7 @@ impl Hello {
                 .as_ref()
                 .is_some_and(|auth| auth.login.is_some()),
             versions: Versions::SUPPORTED,
+            is_guess: false,
         }
     }
 
@@ -127,6 +133,7 @@ impl Hello {
         out.put_u16(self.to.0);
         out.put_u8(u8::from(self.authenticates));
         out.put_u16(self.versions.oldest);
+        out.put_u8(u8::from(self.is_guess));
         let crc = crc32fast::hash(&bytes[..HELLO_BYTES - 4]);
         bytes[HELLO_BYTES - 4..].copy_from_slice(&crc.to_be_bytes());
         bytes
@@ -148,7 +155,8 @@ impl Hello {
         let to = ServerId(input.get_u16());
         let method = input.get_u8();
         let oldest = input.get_u16();
-        input.advance(5);
+        let is_guess = input.get_u8() != 0;
+        input.advance(4);
         if input.get_u32() != crc32fast::hash(&bytes[..HELLO_BYTES - 4]) {
             return Err(HelloError::Checksum);
         }
@@ -165,6 +173,7 @@ impl Hello {
             to,
             kind: kind_of(kind)?,
             versions: Versions { oldest, newest },
+            is_guess,
         })
     }
 
@@ -188,8 +197,15 @@ impl Hello {
             from: self.to,
             to: self.from,
             versions: Versions::SUPPORTED,
+            is_guess: false,
             ..*self
         }
+    }
+
+    /// True if an expectation follows the handshake of this hello and its `reply`.
+    pub(crate) fn has_expectation(&self, reply: &Hello) -> bool {
+        let version = self.versions.negotiate(reply.versions);
+        self.is_guess && version.is_ok_and(|version| version >= EXPECTATION_VERSION)
     }
 
     pub fn check_reply(&self, reply: &Hello) -> Result<(), HelloError> {
@@ -243,6 +259,7 @@ mod tests {
                 oldest: 11,
                 newest: 300,
             },
+            is_guess: true,
         }
     }
 

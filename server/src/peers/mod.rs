@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `accept`, `dial`, `addresses` | establish a link |
 //! | [`hello`], `auth`, `records` | the handshake, password authentication, and encryption |
+//! | `guess` | the end of the handshake at a cached address or a source address |
 //! | `pending` | limits the connections that have not completed the hello |
 //! | `reader`, `read_ahead` | the task that turns received bytes into batches of frames |
 //! | `link` | the driver's end, which sends data in parts so that heartbeats can overtake it |
@@ -16,6 +17,7 @@ mod addresses;
 mod auth;
 pub(crate) mod dial;
 mod error;
+mod guess;
 pub mod hello;
 pub(crate) mod link;
 mod log;

@@ -4,6 +4,7 @@ use super::addresses::KnownAddresses;
 use super::auth::{self, Failures, LinkKeys};
 use super::dial::{Established, connect, within};
 use super::error::LinkError;
+use super::guess::{self, Guess};
 use super::hello::{HELLO_BYTES, Hello, HelloError};
 use super::records::RecordReader;
 use crate::config::HostConfig;
@@ -28,7 +29,7 @@ pub async fn probe<R: Runtime>(
 ) -> Result<Arc<Status>, String> {
     let hello = Hello::dialling(config, to, LinkKind::Election);
     let known = KnownAddresses::default();
-    let connected = connect(runtime, config, &known, hello, address, || ()).await;
+    let connected = connect(runtime, config, &known, hello, address, None, || ()).await;
     let Established {
         read,
         write: _write,
@@ -65,6 +66,11 @@ pub async fn probe_accepted<R: Runtime>(
         let ip = addr.ip();
         let clock = || runtime.now();
         let keys = auth::accept(&mut read, &mut write, hello, auth, failures, ip, clock).await?;
+        // A probe sends no status, so it may accept a dial that was meant for any process.
+        if hello.has_expectation(&hello.reply()) {
+            Guess::read(&mut read).await?;
+            guess::reply(&mut write, true).await?;
+        }
         read_status::<R>(config, read, keys).await
     };
     match within(runtime, config.hello_ms_max, status).await {

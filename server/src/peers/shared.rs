@@ -7,6 +7,7 @@ use super::read_ahead::ReadControl;
 use super::records::RecordCipher;
 use crate::config::HostConfig;
 use bytes::Bytes;
+use gamekeeper_core::base::identity::OwnIdentity;
 use gamekeeper_core::base::{Addresses, LinkId, ServerId};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
@@ -41,6 +42,8 @@ pub(crate) enum LinkEvent<W> {
         peer: ServerId,
         addresses: Vec<SocketAddr>,
     },
+    /// See [`Input::GuessRejected`](gamekeeper_core::base::Input::GuessRejected).
+    GuessRejected { peer: ServerId },
     /// After a reconfiguration, one of the ports now listens at the address in this `server.N`
     /// line. The client port also reports here, because no client can fill this channel.
     PortMoved { line: Member },
@@ -53,6 +56,8 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) link_log: Mutex<LinkLog>,
     /// See [`Output::PeerAddresses`](gamekeeper_core::base::Output::PeerAddresses).
     pub(crate) peers: Mutex<Addresses>,
+    /// See [`Output::Identity`](gamekeeper_core::base::Output::Identity). `None` during recovery.
+    pub(crate) identity: Mutex<Option<OwnIdentity>>,
     /// True until the server has its first role. `peers` is empty until then.
     pub(crate) is_recovering: AtomicBool,
     pub(crate) known_addresses: KnownAddresses,
@@ -64,6 +69,10 @@ pub(crate) struct Shared<R: Runtime> {
 impl<R: Runtime> Shared<R> {
     pub(crate) fn peers(&self) -> MutexGuard<'_, Addresses> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn identity(&self) -> MutexGuard<'_, Option<OwnIdentity>> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn link_log(&self) -> MutexGuard<'_, LinkLog> {

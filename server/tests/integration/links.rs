@@ -21,6 +21,7 @@ fn hello() -> Hello {
         kind: LinkKind::Election,
         authenticates: false,
         versions: Versions::SUPPORTED,
+        is_guess: false,
     }
 }
 
@@ -199,6 +200,32 @@ async fn invalid_hello_is_closed_without_a_reply() {
         assert!(reply.is_err(), "{what} got a reply");
     }
     imitate_server_2(&mut server).await;
+}
+
+#[tokio::test]
+async fn version_14_sends_frames_directly_after_the_hellos() {
+    let mut server = server_1().await;
+    let versions = Versions {
+        oldest: 14,
+        newest: 14,
+    };
+    let mut wire = TestConnection::connect(server.peer_addr.expect("it has a peer")).await;
+    wire.send(
+        &Hello {
+            versions,
+            ..hello()
+        }
+        .encode(),
+    )
+    .await;
+    wire.send(&frame(0, "one")).await;
+    server.expect_note("up s2 Election").await;
+    server.expect_note("received one").await;
+    let mut bytes = [0; HELLO_BYTES];
+    let read = wire.read.read_exact(&mut bytes).await;
+    read.expect("gets a reply");
+    let reply = Hello::decode(&bytes).expect("it is a hello");
+    assert_eq!(versions.negotiate(reply.versions), Ok(14));
 }
 
 #[tokio::test]

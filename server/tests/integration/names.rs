@@ -1,11 +1,13 @@
 //! Dials with a name server that the test controls.
 
-use crate::common::{Server, TempDir, config, loopback};
+use crate::common::{Server, TempDir, TestConnection, config, loopback};
 use gamekeeper_core::base::{Mono, Now, ServerId};
-use gamekeeper_runtime::Runtime;
+use gamekeeper_runtime::{Accepted, Listener, Runtime};
+use gamekeeper_server::peers::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_tokio::TokioRuntime;
 use std::io;
 use std::net::SocketAddr;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 
 /// A runtime in which every name has the same address. Lookups wait while that is `None`.
@@ -65,41 +67,156 @@ impl Runtime for ScriptedNames {
     }
 }
 
-async fn start_server_2() -> Server {
+const VERSION_14: Versions = Versions {
+    oldest: 14,
+    newest: 14,
+};
+
+async fn start_recovering_server_2() -> Server {
     Server::with_peers(&[(1, loopback(1))], |config| config.me = ServerId(2)).await
+}
+
+/// Starts server 2 as process 7, with this host in its own line.
+async fn start_server_2(host: &str) -> Server {
+    let mut server = start_recovering_server_2().await;
+    let mut client = server.client(1).await;
+    let command = format!("identify 7 server.2={host}:2888:3888");
+    client.send_text(&command).await;
+    server.expect_note("identified").await;
+    drop(client);
+    server.expect_note("closed 1").await;
+    server
+}
+
+/// Server 1, which dials server 2.
+struct Dialler {
+    server: Server,
+    client: TestConnection,
+    answer: watch::Sender<Option<SocketAddr>>,
+    _dir: TempDir,
+}
+
+impl Dialler {
+    async fn start(answer: Option<SocketAddr>) -> Dialler {
+        let answer = watch::Sender::new(answer);
+        let runtime = ScriptedNames {
+            inner: TokioRuntime::new(),
+            answer: answer.clone(),
+        };
+        let dir = TempDir::new();
+        let mut config = config(1, &dir);
+        config.lookup_ms_max = 500;
+        let mut server = Server::start_on(runtime, config, &[(2, loopback(1))], None).await;
+        Dialler {
+            client: server.client(1).await,
+            server,
+            answer,
+            _dir: dir,
+        }
+    }
+
+    /// Starts a dialler that has cached the address of `two`, and whose lookups now hang.
+    async fn in_outage(two: &mut Server) -> Dialler {
+        let mut one = Dialler::start(two.peer_addr).await;
+        one.connect().await;
+        two.expect_note("up s1 Learner").await;
+        one.answer.send_replace(None);
+        one.client.send_text("hangup").await;
+        two.expect_note("down s1").await;
+        one
+    }
+
+    async fn dial(&mut self) {
+        self.client.send_text("hangup").await;
+        self.client.send_text("dial 2").await;
+    }
+
+    async fn connect(&mut self) {
+        self.dial().await;
+        self.server.expect_note("up s2 Learner").await;
+    }
 }
 
 /// Bug 55. The old address keeps responding, so only the late answer can lead to the new one.
 #[tokio::test]
 async fn an_answer_that_arrives_after_the_dial_replaces_the_cached_address() {
-    let old = start_server_2().await;
-    let mut new = start_server_2().await;
-    let answer = watch::Sender::new(old.peer_addr);
-    let runtime = ScriptedNames {
-        inner: TokioRuntime::new(),
-        answer: answer.clone(),
-    };
-    let dir = TempDir::new();
-    let mut one = Server::start_on(runtime, config(1, &dir), &[(2, loopback(1))], None).await;
-    let mut client = one.client(1).await;
-    let mut dial = async || {
-        client.send_text("hangup").await;
-        client.send_text("dial 2").await;
-        one.expect_note("up s2 Learner").await;
-    };
-    dial().await;
-
-    answer.send_replace(None);
-    dial().await;
-    answer.send_replace(new.peer_addr);
+    let mut old = start_server_2("zk2").await;
+    let mut new = start_server_2("zk2").await;
+    let mut one = Dialler::in_outage(&mut old).await;
+    one.client.send_text("expect 7").await;
+    one.connect().await;
+    old.expect_note("up s1 Learner").await;
+    one.answer.send_replace(new.peer_addr);
     // The pending lookup, if there is one, has now taken its answer.
-    answer.closed().await;
+    one.answer.closed().await;
 
-    answer.send_replace(None);
-    dial().await;
-    old.end.abort();
-    let notes = old.rest_of_notes().await;
-    let dials = notes.iter().filter(|note| note.starts_with("up")).count();
-    assert!(dials <= 2, "{notes:?}");
+    one.answer.send_replace(None);
+    one.connect().await;
     new.expect_note("up s1 Learner").await;
+}
+
+#[tokio::test]
+async fn a_cached_address_leads_to_no_unexpected_process() {
+    let mut two = start_server_2("staging2").await;
+    let mut one = Dialler::in_outage(&mut two).await;
+    // The first dial expects nothing, so it must not use the cache at all.
+    for _ in 0..2 {
+        one.dial().await;
+        one.server.expect_note("down").await;
+        one.client.send_text("expect 8").await;
+    }
+    two.end.abort();
+    assert_eq!(two.rest_of_notes().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_late_answer_leads_to_the_process_that_has_rejected_the_guess() {
+    let mut two = start_server_2("0.0.0.0").await;
+    let mut one = Dialler::in_outage(&mut two).await;
+    one.client.send_text("expect 8").await;
+    one.dial().await;
+    two.expect_note("rejected s1").await;
+    one.answer.send_replace(two.peer_addr);
+    two.expect_note("up s1 Learner").await;
+}
+
+#[tokio::test]
+async fn a_recovering_server_closes_a_guess_before_the_lookup_ends() {
+    let mut two = start_recovering_server_2().await;
+    let mut one = Dialler::in_outage(&mut two).await;
+    one.client.send_text("expect 7").await;
+    one.connect().await;
+    one.server.expect_note("down s2").await;
+    two.end.abort();
+    assert_eq!(two.rest_of_notes().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn version_14_is_reached_at_a_cached_address_and_gets_only_the_hello() {
+    let runtime = TokioRuntime::new();
+    let mut two = runtime.listen(loopback(0)).await.expect("listens");
+    let mut one = Dialler::start(two.local_addr().ok()).await;
+    one.client.send_text("expect 8").await;
+    for is_guess in [false, true] {
+        one.dial().await;
+        let Accepted {
+            mut read,
+            mut write,
+            ..
+        } = two.accept().await.expect("is dialled");
+        let mut bytes = [0; HELLO_BYTES];
+        read.read_exact(&mut bytes).await.expect("receives a hello");
+        let hello = Hello::decode(&bytes).expect("it is one");
+        assert_eq!(hello.is_guess, is_guess);
+        let reply = Hello {
+            versions: VERSION_14,
+            ..hello.reply()
+        };
+        write.write_all(&reply.encode()).await.expect("replies");
+        one.server.expect_note("up s2 Learner").await;
+        one.client.send_text("hangup").await;
+        let rest = read.read_to_end(&mut Vec::new()).await;
+        assert_eq!(rest.ok(), Some(0));
+        one.answer.send_replace(None);
+    }
 }

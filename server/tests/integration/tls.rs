@@ -245,6 +245,7 @@ async fn member_is_accepted_only_with_its_own_certificate() {
             kind: LinkKind::Election,
             authenticates: false,
             versions: Versions::SUPPORTED,
+            is_guess: false,
         };
         let _ = write.write_all(&hello.encode()).await;
         let replied = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();

@@ -26,6 +26,10 @@ pub enum ZabInput {
         peer: ServerId,
         addresses: Vec<SocketAddr>,
     },
+    /// See [`Input::GuessRejected`](crate::base::Input::GuessRejected).
+    GuessRejected {
+        peer: ServerId,
+    },
     /// A part of a message has arrived.
     LinkActive {
         link: LinkId,

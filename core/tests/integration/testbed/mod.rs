@@ -521,6 +521,7 @@ impl Cluster {
                 | Output::Resolve { .. }
                 | Output::RememberAddress { .. }
                 | Output::PeerAddresses(_)
+                | Output::Identity(_)
                 | Output::OpenClientPort
                 | Output::Listen(_) => {}
                 Output::ClientNeedsCapacity { conn, bytes } => {

@@ -14,6 +14,7 @@ const HELLO: Hello = Hello {
     kind: LinkKind::Learner,
     authenticates: false,
     versions: Versions::SUPPORTED,
+    is_guess: false,
 };
 
 /// The length of each message of the handshake.
@@ -65,7 +66,8 @@ async fn relayed_from(
             versions,
             ..HELLO
         };
-        dial(&mut read, &mut write, hello, dialler, Now::default()).await
+        let (_, keys) = dial(&mut read, &mut write, hello, dialler, Now::default()).await?;
+        Ok(keys)
     };
     let accepting = async {
         let (mut read, mut write) = split(far);
@@ -242,6 +244,21 @@ async fn a_later_release_connects_if_it_has_a_version_in_common() {
             assert!(is_explained, "{:?}", end.err());
         }
     }
+}
+
+/// Version 14 skips the flag, so the two ends may disagree on it.
+#[tokio::test]
+async fn the_flag_of_a_guess_is_not_in_the_transcript() {
+    let set_flag = |index, message: &mut Vec<u8>| {
+        if index == 0 {
+            let bytes = message.first_chunk_mut().expect("it is a hello");
+            let sent = Hello::decode(bytes).expect("it is valid");
+            let is_guess = true;
+            *bytes = Hello { is_guess, ..sent }.encode();
+        }
+    };
+    let done = relayed(at_step(3, 1).as_ref(), at_step(3, 2).as_ref(), set_flag).await;
+    assert!(done.dialler.is_ok() && done.acceptor.is_ok());
 }
 
 #[tokio::test]

@@ -5,11 +5,13 @@
 
 use bytes::Bytes;
 use gamekeeper_core::base::event::Notice;
+use gamekeeper_core::base::identity::{Expectation, Identity, OwnIdentity};
 use gamekeeper_core::base::memory::MemoryPool;
 use gamekeeper_core::base::{
     Addresses, ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
-    LinkId, Mono, Now, Probe, ServerId,
+    Incarnation, LinkId, Mono, Now, Probe, ProcessId, ServerId,
 };
+use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::Runtime;
@@ -32,6 +34,8 @@ pub struct ScriptedMachine {
     links: BTreeMap<LinkId, Option<ServerId>>,
     peers: Addresses,
     dialled: u64,
+    /// The process that dials expect at a cached address.
+    expected: Option<ProcessId>,
     alarm: Option<(Mono, ConnId)>,
     reader: Option<ConnId>,
     ignored: usize,
@@ -120,6 +124,27 @@ impl ScriptedMachine {
                 let to = ServerId(rest.parse().expect("a server"));
                 self.dial(to, out);
             }
+            "expect" => self.expected = Some(ProcessId::new(rest.parse().expect("a process"))),
+            // Takes a process id and the server's own line.
+            "identify" => {
+                let (process, line) = rest.split_once(' ').expect("two arguments");
+                let own = OwnIdentity {
+                    identity: Identity {
+                        process: ProcessId::new(process.parse().expect("a process")),
+                        incarnation: Incarnation::new(1),
+                        ensemble: None,
+                        deployment: None,
+                    },
+                    retired: Vec::new(),
+                    line: Members::parse([line])
+                        .expect("a line")
+                        .0
+                        .into_values()
+                        .next(),
+                };
+                out.push(Output::Identity(own.into()));
+                self.note("identified".to_string());
+            }
             "hangup" => {
                 for (link, _) in std::mem::take(&mut self.links) {
                     out.push(Output::LinkClose { link });
@@ -157,6 +182,12 @@ impl ScriptedMachine {
             kind,
             address,
             resolved: Vec::new(),
+            expectation: self.expected.map(|process| {
+                Box::new(Expectation {
+                    reached: None,
+                    inbound: Some(process),
+                })
+            }),
         });
     }
 
@@ -255,6 +286,7 @@ impl Machine for ScriptedMachine {
                 let frame = Bytes::from(vec![b'~'; length]);
                 out.push(Output::ClientSend { conn, frame });
             }
+            Input::GuessRejected { peer } => self.note(format!("rejected {peer:?}")),
             Input::ClientActive { .. } => self.arrivals += 1,
             Input::ClientReads { conn } => self.note(format!("reads {}", conn.0)),
             Input::ClientPing { conn } => {

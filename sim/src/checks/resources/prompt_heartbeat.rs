@@ -108,6 +108,7 @@ mod tests {
             kind: LinkKind::Learner,
             authenticates: false,
             versions: Versions::SUPPORTED,
+            is_guess: false,
         };
         let mut bytes = hello.encode().to_vec();
         let data = wire::encode(&Message::SnapChunk(vec![0; 1_000].into()));

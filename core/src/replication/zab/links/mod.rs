@@ -24,11 +24,11 @@ use super::config::ZabConfig;
 use super::io::ZabOutput;
 use super::messages::message::{LearnerInfo, Message};
 use super::messages::status::Status;
+use crate::base::identity::{Expectation, Identity};
 use crate::base::problem::DuplicateProcess;
 use crate::base::{
     Addresses, Inventory, LinkId, LinkKind, Mono, Output, Owner, ProcessId, ServerId, Zxid,
 };
-use crate::members::join_host;
 use exclusion::Removals;
 use link::{Link, Standing, ip_of};
 use recheck::Recheck;
@@ -45,6 +45,8 @@ const ADDRESSES_MAX: usize = 4;
 struct Dialler {
     /// The addresses to try, in order. Never empty.
     addresses: Vec<Arc<str>>,
+    /// The one of `addresses` that is known only as the source of the peer's connection.
+    source: Option<SocketAddr>,
     /// The number of consecutive failed dials.
     failures: usize,
     /// The election link that is up or being dialled, and its address.
@@ -71,6 +73,16 @@ struct Dialler {
     learner_failures: usize,
 }
 
+/// Where a dial connects.
+enum Route {
+    /// To what the address resolves to, or else to the cached addresses.
+    Name,
+    /// To a fresh answer, or to the other end of an election link.
+    Known(Vec<SocketAddr>),
+    /// To the source of the peer's own connection.
+    Source(SocketAddr),
+}
+
 /// A learner whose first message has been held back.
 pub struct WaitingLearner {
     pub link: LinkId,
@@ -90,6 +102,8 @@ pub struct Links {
     /// The latest status of each peer that belongs to this server's ensemble or to no ensemble yet.
     /// A peer is omitted if either server excludes the other as a removed member.
     peers: BTreeMap<ServerId, Arc<Status>>,
+    /// The peer that last responded to a dial. Like the cached addresses, it outlives the dialler.
+    reached: BTreeMap<ServerId, Identity>,
     removals: Removals,
     pub(super) excluded: BTreeSet<ServerId>,
     /// The statuses of the peers that exclude this server. A peer is omitted if its configuration
@@ -117,6 +131,7 @@ impl Links {
             diallers: BTreeMap::new(),
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
+            reached: BTreeMap::new(),
             removals: Removals::default(),
             excluded: BTreeSet::new(),
             excluded_by: Vec::new(),
@@ -146,7 +161,7 @@ impl Links {
         #[rustfmt::skip]
         let Links {
             diallers, links, peers, excluded_by, me: _, wait_ms: _, serial: _, trust: _,
-            removals: _, excluded: _, former: _, reported: _, dial_at: _,
+            removals: _, excluded: _, former: _, reported: _, dial_at: _, reached: _,
         } = self;
         inventory.add("links", Owner::Link, links.keys());
         let dialled = diallers
@@ -402,6 +417,7 @@ impl Links {
         }
         let link = self.links.get_mut(&id).expect("the link is open");
         let server = link.peer;
+        let identity = status.identity();
         let process = status.process;
         let replica = status.replica;
         let has_data = status.ensemble.is_some();
@@ -443,6 +459,7 @@ impl Links {
             let has_other_addresses = dialler.addresses.len() > 1;
             if !is_other_ensemble {
                 dialler.failures = 0;
+                self.reached.insert(server, identity);
             } else if !was_trusted {
                 self.dial_failed(server);
             } else {
@@ -577,7 +594,14 @@ impl Links {
             }
             let name = answer.name;
             let kind = LinkKind::Election;
-            let link = self.dial(server, kind, name.clone(), answer.addresses, now, out);
+            let link = self.dial(
+                server,
+                kind,
+                name.clone(),
+                Route::Known(answer.addresses),
+                now,
+                out,
+            );
             let dialler = self.diallers.get_mut(&server).expect("just seen");
             dialler.challenger = Some((link, name));
             return Vec::new();
@@ -685,8 +709,12 @@ impl Links {
             let dialler = &self.diallers[&server];
             if dialler.link.is_none() && dialler.dial_at <= now {
                 let address = dialler.addresses[dialler.failures % dialler.addresses.len()].clone();
+                let route = dialler
+                    .source
+                    .filter(|source| source.to_string() == *address)
+                    .map_or(Route::Name, Route::Source);
                 let kind = LinkKind::Election;
-                let link = self.dial(server, kind, address.clone(), Vec::new(), now, out);
+                let link = self.dial(server, kind, address.clone(), route, now, out);
                 self.diallers.get_mut(&server).expect("just seen").link = Some((link, address));
             }
         }
@@ -748,7 +776,7 @@ impl Links {
     /// The source addresses of peers that have dialled in and list themselves with a wildcard
     /// address. This may be the only way to reach a voter whose address is missing from every
     /// `zoo.cfg`.
-    fn source_addresses(&self) -> Addresses {
+    fn source_addresses(&self) -> BTreeMap<ServerId, SocketAddr> {
         let address = |(id, status): (&ServerId, &Arc<Status>)| {
             let own = status.file.0.get(id).filter(|own| own.is_wildcard())?;
             let is_its = |link: &&Link| {
@@ -761,7 +789,7 @@ impl Links {
                 .map(|(_, link)| link)
                 .find(is_its)?
                 .ip()?;
-            Some((*id, vec![join_host(&source.to_string(), own.port).into()]))
+            Some((*id, SocketAddr::new(source, own.port)))
         };
         self.peers.iter().filter_map(address).collect()
     }
@@ -782,19 +810,23 @@ impl Links {
             .chain(&self.excluded_by)
             .filter(|status| self.is_known(status.replica.server))
             .flat_map(|status| &status.addresses);
-        let sources = self.source_addresses();
-        for (server, addresses) in stated.chain(relayed).chain(&sources) {
+        for (server, addresses) in stated.chain(relayed) {
             for address in addresses {
-                let known = all.entry(*server).or_default();
-                if known.len() < ADDRESSES_MAX && !known.contains(address) {
-                    known.push(address.clone());
-                }
+                add_address(&mut all, *server, address);
             }
         }
+        let mut sources = self.source_addresses();
+        sources.retain(|server, source| {
+            // An empty server would follow any ensemble that reaches it by mistake. A server with data
+            // has only its own as peers, and needs the source while their names do not resolve.
+            let is_usable = !self.trust.is_empty() || !all.contains_key(server);
+            is_usable && add_address(&mut all, *server, &source.to_string().into())
+        });
         all.remove(&self.me);
         for (server, addresses) in &all {
             let dialler = self.diallers.entry(*server).or_insert_with(|| Dialler {
                 addresses: Vec::new(),
+                source: None,
                 failures: 0,
                 link: None,
                 dial_at: now,
@@ -809,6 +841,7 @@ impl Links {
             if dialler.addresses != *addresses {
                 dialler.addresses.clone_from(addresses);
             }
+            dialler.source = sources.get(server).copied();
         }
         // A link that works stays open even if its address is no longer known.
         self.diallers.retain(|server, dialler| {
@@ -874,7 +907,8 @@ impl Links {
         let process = self.dialled_peer(leader)?.1.process;
         let (election, address) = self.diallers[&leader].link.clone()?;
         let remote = self.links[&election].remote?;
-        let id = self.dial(leader, LinkKind::Learner, address, vec![remote], now, out);
+        let route = Route::Known(vec![remote]);
+        let id = self.dial(leader, LinkKind::Learner, address, route, now, out);
         self.links.get_mut(&id)?.learner_peer = Some(process);
         Some(id)
     }
@@ -884,10 +918,15 @@ impl Links {
         to: ServerId,
         kind: LinkKind,
         address: Arc<str>,
-        resolved: Vec<SocketAddr>,
+        route: Route,
         now: Mono,
         out: &mut Vec<ZabOutput>,
     ) -> LinkId {
+        let (resolved, expectation) = match route {
+            Route::Name => (Vec::new(), self.expectation(to)),
+            Route::Known(resolved) => (resolved, None),
+            Route::Source(source) => (vec![source], self.expectation(to)),
+        };
         let link = LinkId::dialled(self.serial + 1);
         self.insert(link, to, kind, now);
         let dial = Output::Dial {
@@ -896,9 +935,24 @@ impl Links {
             kind,
             address,
             resolved,
+            expectation: expectation.map(Box::new),
         };
         out.push(dial.into());
         link
+    }
+
+    /// The processes that a guessed address of `server` may lead to, if any is known. Both are needed,
+    /// because the inbound process may be a replacement or a duplicate, and only a dial can tell.
+    fn expectation(&self, server: ServerId) -> Option<Expectation> {
+        let reached = self.reached.get(&server).copied();
+        let inbound = self
+            .accepted(server)
+            .filter(|(_, link)| !link.is_rejected())
+            .filter_map(|(_, link)| Some((link.serial, link.status.as_deref()?)))
+            .filter(|(_, status)| !self.trust.is_other_ensemble(status))
+            .max_by_key(|(serial, _)| *serial)
+            .map(|(_, status)| status.process);
+        (reached.is_some() || inbound.is_some()).then_some(Expectation { reached, inbound })
     }
 
     fn insert(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) {
@@ -975,4 +1029,14 @@ impl Links {
             out.push(Output::LinkClose { link }.into());
         }
     }
+}
+
+/// Appends an address of `server`. Returns false if it is known already, or if there are too many.
+fn add_address(all: &mut Addresses, server: ServerId, address: &Arc<str>) -> bool {
+    let known = all.entry(server).or_default();
+    let is_added = known.len() < ADDRESSES_MAX && !known.contains(address);
+    if is_added {
+        known.push(address.clone());
+    }
+    is_added
 }

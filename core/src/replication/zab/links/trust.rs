@@ -95,6 +95,10 @@ impl Trust {
         self.ensemble = ensemble;
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.ensemble.id.is_none()
+    }
+
     pub fn addresses(&self) -> &Addresses {
         &self.ensemble.addresses
     }

@@ -1,7 +1,8 @@
 //! A server's place in its ensemble, and the state of its `zoo.cfg`.
 
 use super::LocalState;
-use crate::base::{Addresses, Event, Output, ServerId, Zxid};
+use crate::base::identity::{Identity, OwnIdentity};
+use crate::base::{Addresses, EnsembleId, Event, Output, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::{Configuration, Members};
 use crate::replication::log::EpochRecord;
@@ -17,6 +18,8 @@ use std::collections::BTreeSet;
 pub struct Membership {
     /// The peers whose ensemble has listed this empty server as a member. Each prevents a bootstrap.
     known_members: BTreeSet<ServerId>,
+    /// The peers that have expected another process at this server's IP address.
+    expected_by: BTreeSet<ServerId>,
     /// A connected server of another ensemble lists this sole voter as a member.
     has_claimant: bool,
     /// This process has served as a member.
@@ -35,6 +38,7 @@ impl Membership {
     pub fn new(file: &ServerFile) -> Membership {
         Membership {
             known_members: BTreeSet::new(),
+            expected_by: BTreeSet::new(),
             has_claimant: false,
             has_served_as_member: false,
             wanted_lines: file.members().clone(),
@@ -47,11 +51,20 @@ impl Membership {
         &self.known_members
     }
 
-    /// Adds known members, and forgets those that report that they are empty.
+    pub fn expected_by(&self) -> &BTreeSet<ServerId> {
+        &self.expected_by
+    }
+
+    pub fn record_expectation(&mut self, peer: ServerId) {
+        self.expected_by.insert(peer);
+    }
+
+    /// Adds known members, and forgets the peers that report that they are empty.
     pub fn update_known_members(&mut self, members: Vec<ServerId>, links: &Links) {
         self.known_members.extend(members);
         for empty in links.peers().filter(|peer| peer.ensemble.is_none()) {
             self.known_members.remove(&empty.replica.server);
+            self.expected_by.remove(&empty.replica.server);
         }
     }
 }
@@ -139,6 +152,26 @@ impl LocalState {
             has_wildcard_line: self.config.file.has_wildcard_line(),
         });
         self.configure_removals();
+        out.push(Output::Identity(self.own_identity().into()).into());
+    }
+
+    fn own_identity(&self) -> OwnIdentity {
+        OwnIdentity {
+            identity: Identity {
+                process: self.config.process,
+                incarnation: self.replica.incarnation,
+                ensemble: self.ensemble(),
+                deployment: self.config.file.deployment(),
+            },
+            retired: self.retired(),
+            line: self.config.file.members().0.get(&self.me()).cloned(),
+        }
+    }
+
+    /// The ensembles that this server's ensemble has replaced.
+    fn retired(&self) -> Vec<EnsembleId> {
+        self.configuration()
+            .map_or_else(Vec::new, |last| last.retired.clone())
     }
 
     pub(super) fn configure_removals(&mut self) {
@@ -279,7 +312,7 @@ impl LocalState {
             sequence,
             replica: self.replica,
             ensemble: self.ensemble(),
-            retired: configuration.map_or_else(Vec::new, |last| last.retired.clone()),
+            retired: self.retired(),
             origin: self.origin(),
             state,
             level: self.level(),

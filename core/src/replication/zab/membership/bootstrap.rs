@@ -89,16 +89,19 @@ pub fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
 /// may have lost its disk after `reconfig` added other members, and in that case they will contact
 /// it.
 pub fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
-    let file = &local.config.file;
     let until = local
         .config
         .after_ticks(local.started_at, local.config.sync_limit);
-    let listens = local.ensemble().is_none()
-        && now < until
+    (now < until && may_have_grown(local)).then_some(until)
+}
+
+/// True if this server is empty, and its file may be that of the first server of a grown ensemble.
+fn may_have_grown(local: &LocalState) -> bool {
+    let file = &local.config.file;
+    local.ensemble().is_none()
         && file.reconfig_enabled
         && !file.is_standalone()
-        && !file.lists_other_voters();
-    listens.then_some(until)
+        && !file.lists_other_voters()
 }
 
 /// Records the peers whose ensemble lists this empty server as a member. Each of them prevents a
@@ -162,6 +165,13 @@ pub fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>
     }
     if waits_for_data(local) {
         return Err(Problem::BootstrapNeedsData);
+    }
+    // While its name has no record, rejected dials are all that such a server sees of its ensemble. No
+    // timeout ends this wait, because a broken link would then be enough for a second ensemble.
+    let expected_by = local.membership.expected_by();
+    if may_have_grown(local) && !expected_by.is_empty() {
+        let peers = expected_by.iter().copied().collect();
+        return Err(Problem::BootstrapExpected(peers));
     }
     if listens_until(local, now).is_some() {
         return Err(Problem::BootstrapListens);

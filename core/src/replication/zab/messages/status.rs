@@ -2,6 +2,7 @@
 //!
 //! In ZooKeeper: `FastLeaderElection.Notification`.
 
+use crate::base::identity::Identity;
 use crate::base::{
     Addresses, EnsembleId, Epoch, FeatureLevel, Incarnation, ProcessId, ReplicaId, ServerId, Zxid,
 };
@@ -159,6 +160,15 @@ impl Status {
         self.ensemble
             .zip(ensemble)
             .is_some_and(|(theirs, ours)| theirs != ours)
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        Identity {
+            process: self.process,
+            incarnation: self.replica.incarnation,
+            ensemble: self.ensemble,
+            deployment: self.deployment,
+        }
     }
 
     /// The replica that the sender votes for.

@@ -615,6 +615,7 @@ impl TestCluster {
             | Output::Resolve { .. }
             | Output::RememberAddress { .. }
             | Output::PeerAddresses(_)
+            | Output::Identity(_)
             | Output::OpenClientPort
             | Output::Listen(_) => {}
             other => unreachable!("unexpected output from Zab: {other:?}"),

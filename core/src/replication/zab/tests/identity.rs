@@ -3,8 +3,9 @@
 use super::cluster::TestCluster;
 use super::disk::Disk;
 use super::removal::try_inputs;
+use crate::base::identity::Expectation;
 use crate::base::problem::DuplicateProcess;
-use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, ProcessId, ServerId};
+use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, Problem, ProcessId, ServerId};
 use crate::replication::zab::links::{Links, OwnEnsemble};
 use crate::replication::zab::message::Message;
 use crate::replication::zab::messages::status::{PeerState, Status};
@@ -458,4 +459,103 @@ fn an_empty_server_rejects_a_copy_of_its_peers_in_another_deployment() {
     cluster.wait(200);
     assert_eq!(zab(&cluster, FOLLOWER).status().ensemble, None);
     assert_accepts_only_its_deployment(&cluster);
+}
+
+/// Fails the follower's dials for a while. Returns where each was to connect, and what it expected.
+fn failed_dials(follower: &mut Follower) -> Vec<(Vec<SocketAddr>, Option<Expectation>)> {
+    follower.links.down(follower.election, follower.now);
+    let mut dials = Vec::new();
+    for _ in 0..4 {
+        follower.now = follower.now.plus_ms(100 * TICK_MS);
+        follower.reconcile();
+        for output in std::mem::take(&mut follower.out) {
+            if let ZabOutput::Out(Output::Dial {
+                link,
+                to: LEADER,
+                resolved,
+                expectation,
+                ..
+            }) = output
+            {
+                follower.links.down(link, follower.now);
+                dials.push((resolved, expectation.as_deref().copied()));
+            }
+        }
+    }
+    assert!(!dials.is_empty());
+    dials
+}
+
+#[test]
+fn a_cached_address_may_lead_to_the_last_peer_and_to_a_replacement_that_has_connected() {
+    let mut follower = Follower::new();
+    follower.connect(LinkId(2), NEW, follower.new.clone());
+    for (_, expectation) in failed_dials(&mut follower) {
+        let Expectation { reached, inbound } = expectation.expect("it has had a peer");
+        assert_eq!(reached.map(|peer| peer.process), Some(follower.old.process));
+        assert_eq!(inbound, Some(follower.new.process));
+    }
+}
+
+#[test]
+fn neither_a_duplicate_nor_a_stranger_that_has_responded_is_expected() {
+    let mut follower = Follower::new().with_duplicate();
+    follower.links.down(LinkId(1), follower.now);
+    follower.links.down(follower.election, follower.now);
+    follower.now = follower.now.plus_ms(100 * TICK_MS);
+    follower.reconcile();
+    let mut stranger = clone_of(&follower.old);
+    stranger.process = OTHER_DEPLOYMENT;
+    stranger.addresses.clear();
+    follower.election = follower.answer_dial(ELSEWHERE, stranger.into());
+    for (_, expectation) in failed_dials(&mut follower) {
+        let Expectation { reached, inbound } = expectation.expect("it has had a peer");
+        assert_eq!(reached.map(|peer| peer.process), Some(follower.old.process));
+        assert_eq!(inbound, None);
+    }
+}
+
+#[test]
+fn a_source_address_is_a_guess_and_an_empty_server_uses_it_only_without_another() {
+    for (is_empty, has_address) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut follower = Follower::new();
+        let mut status = Status::clone(&follower.old);
+        status.sequence += 1;
+        status.file.0.get_mut(&LEADER).expect("it is listed").host = "0.0.0.0".into();
+        status
+            .addresses
+            .retain(|server, _| *server != LEADER || has_address);
+        follower.links.configure(OwnEnsemble {
+            id: if is_empty { None } else { status.ensemble },
+            addresses: status.addresses.clone(),
+            deployment: None,
+            has_wildcard_line: false,
+        });
+        follower.receive(LinkId(1), status.into());
+        let mut to_source = failed_dials(&mut follower);
+        to_source.retain(|(resolved, _)| !resolved.is_empty());
+        assert_eq!(to_source.is_empty(), is_empty && has_address);
+        for (resolved, expectation) in to_source {
+            assert_eq!(resolved[0].ip(), address(OLD).ip());
+            let inbound = expectation.and_then(|expectation| expectation.inbound);
+            assert_eq!(inbound, Some(follower.old.process));
+        }
+    }
+}
+
+#[test]
+fn a_rejected_guess_prevents_only_the_bootstrap_of_a_lone_server() {
+    for voters in [1, 3] {
+        let mut cluster = TestCluster::new(voters, 0);
+        cluster.reconfig_enabled = true;
+        cluster.start(FOLLOWER);
+        let peer = ServerId(4);
+        cluster.step(FOLLOWER, ZabInput::GuessRejected { peer });
+        (2..=voters).for_each(|id| cluster.start(ServerId(id.into())));
+        cluster.wait(10 * cluster.config.sync_limit_ms());
+        assert_eq!(cluster.is_serving(), voters > 1);
+        let problems = zab(&cluster, FOLLOWER).problems(cluster.clock());
+        let is_explained = problems.contains(&Problem::BootstrapExpected(vec![peer]));
+        assert_eq!(is_explained, voters == 1);
+    }
 }
