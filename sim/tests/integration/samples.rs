@@ -89,6 +89,24 @@ fn results_are_merged_with_the_pages_of_their_failures() {
 }
 
 #[test]
+fn results_with_varied_values_keep_their_table_and_their_commands() {
+    let dir = TempDir::new().unwrap();
+    let printed = sim(&dir, "merge @/091cc865/sim", &[1]);
+    let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
+    let rows = r#""rollback" 0 of 1 1.178 s / 1.178 s 0 / 0 1 / 1 "pause" 1 of 1 1.371 s"#;
+    assert!(printed.contains(rows), "{printed}");
+    let report = "report @/091cc865/sim/seed-1-rollback-rollback --out page.html";
+    sim(&dir, report, &[0]);
+    let page = fs::read_to_string(dir.path().join("page.html")).unwrap();
+    for text in [
+        "seed 1 of rollback.toml with plan[0].fault.kind=",
+        "--seed 1 --scenario inputs/scenarios/rollback.toml --set ",
+    ] {
+        assert!(page.contains(text), "{text}");
+    }
+}
+
+#[test]
 fn diff_pairs_the_runs_of_all_versions() {
     let dir = TempDir::new().unwrap();
     for (commit, changed) in COMMITS.into_iter().zip([2, 2, 0]) {
