@@ -2,7 +2,7 @@
 //!
 //! A Stat or a notification carries the zxid of a change. If no completed write has that zxid, it
 //! must belong to an indeterminate write or a session end. What the client saw narrows the choice:
-//! the path, the kind of change, the data and the version.
+//! the path, the kind of change, the data, the version and the owner.
 
 use super::prepared_history::{PreparedHistory, Request, Role};
 use crate::history::{Body, EventType, Op, Reply, Stat, Value};
@@ -25,6 +25,8 @@ pub struct Observation<'h> {
     pub version: Option<i32>,
     /// The data of the node after the change, if known.
     pub data: Option<Option<&'h Value>>,
+    /// The `ephemeralOwner` of the node, if the change created it.
+    pub owner: Option<i64>,
     /// The Stat of the node, if the change was the most recent create or delete of one of its
     /// children.
     pub parent_stat: Option<&'h Stat>,
@@ -78,6 +80,7 @@ pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> Una
                 record: index as u32,
                 version: None,
                 data: None,
+                owner: None,
                 parent_stat: None,
             };
             collector.add(*zxid, seen);
@@ -117,6 +120,7 @@ impl<'h> Collector<'h> {
             record,
             version: Some(stat.version),
             data,
+            owner: None,
             parent_stat: None,
         };
         self.add(mzxid, seen);
@@ -124,6 +128,7 @@ impl<'h> Collector<'h> {
             events: only(EventType::NodeCreated),
             version: None,
             data: if czxid == mzxid { data } else { None },
+            owner: Some(stat.ephemeral_owner),
             ..seen
         };
         self.add(czxid, created);
@@ -132,6 +137,7 @@ impl<'h> Collector<'h> {
                 events: only(EventType::NodeChildrenChanged),
                 parent_stat: Some(stat),
                 data: None,
+                owner: None,
                 ..created
             };
             self.add(pzxid, changed);
@@ -150,6 +156,7 @@ impl<'h> Collector<'h> {
             // Keep the first observation, and fill in its missing details from later ones.
             known.version = known.version.or(seen.version);
             known.data = known.data.or(seen.data);
+            known.owner = known.owner.or(seen.owner);
             known.parent_stat = known.parent_stat.or(seen.parent_stat);
         } else if list.len() < OBSERVATIONS_PER_ZXID_MAX {
             list.push(seen);

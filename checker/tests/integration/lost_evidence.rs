@@ -1,13 +1,17 @@
 //! Tests that a valid history stays valid if it loses responses and reads, although more orders then
 //! explain the responses that are left.
 
-use crate::handwritten::verify;
+use crate::handwritten::with_tries;
 use crate::reference_service::{Workload, valid_history};
 use crate::rng::{self, Rng};
 use crate::{mutate, naive};
 use gamekeeper_checker::history::*;
+use gamekeeper_checker::{Options, check_verified, check_with_certificate};
 use gamekeeper_testing::size;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A small history must be decided within this part of the default budget.
+const TRIES_MAX: u64 = 10_000;
 
 /// What is needed to break and restore a client's connection.
 #[derive(Default)]
@@ -114,11 +118,22 @@ fn delete_reads(history: &mut History, kept_one_in: usize, rng: &mut Rng) {
     });
 }
 
+/// Four unanswered sequential creates have one prefix. A listing has one such node, and only the last
+/// read shows its owner.
+#[test]
+fn creates_with_a_shared_prefix_take_few_steps() {
+    let history = read(&include_bytes!("../searches/shared-prefix.jsonl")[..]).unwrap();
+    let mut steps = 0;
+    let (verdict, _) = check_with_certificate(&history, &Options::default(), &mut steps);
+    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert!(steps < 2000, "{steps}");
+}
+
 #[test]
 fn valid_history_stays_valid_without_some_responses_and_reads() {
     let mut wrong = Vec::new();
     // Few seeds need a second search, such as 672, 776, 958 and 1091.
-    for seed in rng::seeds("LOST_SEEDS", size(650..1100, 0..4000)) {
+    for seed in rng::seeds("LOST_SEEDS", size(650..1100, 0..10_000)) {
         let mut rng = Rng(!seed);
         let workload = Workload {
             steps: 200 + rng.below(150),
@@ -133,7 +148,7 @@ fn valid_history_stays_valid_without_some_responses_and_reads() {
         };
         let mut history = lose_responses(&valid_history(seed, workload), &mut rng);
         delete_reads(&mut history, [3, 1000][rng.below(2)], &mut rng);
-        let verdict = verify(&history);
+        let verdict = check_verified(&history, &with_tries(TRIES_MAX));
         if verdict.word() != "valid" {
             println!("seed {seed}: {verdict}");
             wrong.push(history);

@@ -107,6 +107,90 @@ fn search_takes_few_steps_for_each_unanswered_write() {
     }
 }
 
+/// The number of sessions in [`owners`].
+const OWNERS: i64 = 20;
+
+/// Each of the sessions from 10 on creates an ephemeral node below `/q`, and does not expire.
+fn owners() -> Vec<Line> {
+    let owner = |index| {
+        let (session, path) = (10 + index, format!("/q/e{index}"));
+        let connecting = SessionEvent::Connecting {
+            session: 0,
+            last_zxid_seen: 0,
+        };
+        let create = create_with(&path, true, false);
+        [
+            session_event(session, 0, connecting),
+            connected(session, 1, 30_000),
+            request(
+                session,
+                (2, 3),
+                create,
+                5 + index,
+                Ok(Reply::Path(path.into())),
+            ),
+        ]
+    };
+    (0..OWNERS).flat_map(owner).collect()
+}
+
+fn assert_valid_within(steps_max: u64, lines: &[Line]) {
+    let mut steps = 0;
+    let (verdict, _) =
+        check_with_certificate(&history(start(), lines), &Options::default(), &mut steps);
+    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert!(steps < steps_max, "{steps}");
+}
+
+#[test]
+fn session_end_yields_its_zxid_to_one_that_cannot_be_earlier() {
+    let mut lines = owners();
+    // The last three sessions can end only at 97 to 99, which the search first gives to others.
+    let close = |index| {
+        let time = if index < OWNERS - 3 {
+            (10, 11)
+        } else {
+            (30, 31)
+        };
+        indeterminate(10 + index, time, Op::Close)
+    };
+    lines.extend((0..OWNERS).map(close));
+    let empty = Reply::Names(Vec::new());
+    lines.extend([
+        exists(1, (20, 21), "/a", 96, Ok(A0)),
+        request(1, (40, 41), op::children("/q"), 99, Ok(empty)),
+    ]);
+    assert_valid_within(6000, &lines);
+}
+
+#[test]
+fn session_ends_are_not_tried_at_the_only_zxid_of_a_create() {
+    let mut lines = owners();
+    lines.extend((0..OWNERS).map(|index| indeterminate(10 + index, (10, 11), Op::Close)));
+    let numbered = format!("s-{:010}", 3 + OWNERS);
+    let path = format!("/q/{numbered}");
+    let create = create_with("/q/s-", false, true);
+    let stat = Stat {
+        cversion: 2 * (5 + OWNERS as i32) - 2,
+        num_children: 2,
+        pzxid: 99,
+        ..stat(4, 4, 0, "")
+    };
+    let names = vec![numbered.into(), "last".into()];
+    lines.extend([
+        request(1, (20, 21), create, 98, Ok(Reply::Path(path.into()))),
+        indeterminate(2, (10, 11), op::create("/q/last", "")),
+        request(
+            1,
+            (40, 41),
+            op::children2("/q"),
+            99,
+            Ok(Reply::NamesStat { names, stat }),
+        ),
+    ]);
+    assert_valid_within(1500, &lines);
+}
+
 #[test]
 fn epoch_may_end_with_any_number_of_unseen_writes() {
     let count = 100;

@@ -400,12 +400,16 @@ impl Search<'_, '_, '_> {
         place: i64,
         unattributed: usize,
     ) -> bool {
-        if !self.replay.candidate(number).fits(place) {
+        let candidate = self.replay.candidate(number);
+        if !candidate.fits(place) {
             return false;
         }
         let mut observations = self.replay.unattributed[unattributed].1.iter();
         match self.replay.candidate_op(number) {
-            Some(op) => observations.all(|observation| self.could_be(op, observation)),
+            Some(op) => {
+                let session = self.replay.tree.session_ids[candidate.session as usize];
+                observations.all(|observation| self.could_be(op, session, observation))
+            }
             // The end of a session and the expiry of a container or TTL node only delete nodes.
             None => observations.all(|observation| {
                 let deletions = [EventType::NodeDeleted, EventType::NodeChildrenChanged];
@@ -414,8 +418,8 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// True if a write agrees with what a client saw of one change.
-    pub(super) fn could_be(&self, op: &Op, observation: &Observation<'_>) -> bool {
+    /// True if a write of the session with this id agrees with what a client saw of one change.
+    fn could_be(&self, op: &Op, session: i64, observation: &Observation<'_>) -> bool {
         match op {
             // A later part of the multi may have changed data and version again.
             Op::Multi { ops } => {
@@ -424,13 +428,14 @@ impl Search<'_, '_, '_> {
                     version: None,
                     ..*observation
                 };
-                ops.iter().any(|op| self.could_have_done(op, &observation))
+                ops.iter()
+                    .any(|op| self.could_have_done(op, session, &observation))
             }
-            op => self.could_have_done(op, observation),
+            op => self.could_have_done(op, session, observation),
         }
     }
 
-    fn could_have_done(&self, op: &Op, observation: &Observation<'_>) -> bool {
+    fn could_have_done(&self, op: &Op, session: i64, observation: &Observation<'_>) -> bool {
         let paths = &self.replay.tree.paths;
         let Some(path) = op.path().and_then(|path| paths.find(path)) else {
             return false;
@@ -443,11 +448,19 @@ impl Search<'_, '_, '_> {
             _ => is_at(path),
         };
         let below = is_at(paths.parent(path));
+        let is_owner = |owner| {
+            if creates_ephemeral(op) {
+                owner == session
+            } else {
+                owner == 0 || op.server_deletion().is_some()
+            }
+        };
         let could = |event: &EventType| match (event, op) {
             (EventType::NodeCreated, Op::Create { data, .. }) => {
                 names()
                     && has_same_data(observation, data)
                     && observation.version.is_none_or(|v| v == 0)
+                    && observation.owner.is_none_or(is_owner)
             }
             (EventType::NodeDeleted, Op::Delete { .. }) => is_at(path),
             (EventType::NodeDataChanged, Op::Set { data, version, .. }) => {

@@ -7,10 +7,11 @@
 //! The guide may be wrong. Whenever it omits an alternative, it marks the attempt as pruned, so a
 //! wrong guess costs time but never causes a violation.
 
+use super::free_zxids::Window;
 use super::sightings::Sightings;
 use super::{Conflict, Decision, Search};
 use crate::history::{EventType, Op};
-use crate::model::PathId;
+use crate::model::{Diff, PathId};
 use crate::replay::apply::{ItemKind, Mismatch};
 use crate::replay::candidates::CandidateIndex;
 use crate::replay::changes::{Change, child_list, create_counter, existence, node_state};
@@ -21,6 +22,8 @@ pub struct Guide<'h> {
     sightings: Sightings<'h>,
     /// The zxid of each candidate that is the only possible cause of a change that a client saw.
     pinned: FxHashMap<CandidateIndex, i64>,
+    /// The indeterminate sequential creates of each prefix.
+    creates: FxHashMap<PathId, Vec<CandidateIndex>>,
 }
 
 /// How well an alternative agrees with the next sightings, from best to worst.
@@ -82,9 +85,16 @@ impl<'h> Search<'_, '_, 'h> {
                 pinned.insert(only, zxid);
             }
         }
+        let mut creates: FxHashMap<PathId, Vec<CandidateIndex>> = FxHashMap::default();
+        for number in 0..self.replay.candidates.list.len() as CandidateIndex {
+            if let Some(prefix) = self.prefix_of(number) {
+                creates.entry(prefix).or_default().push(number);
+            }
+        }
         Guide {
             sightings: Sightings::of(self.replay),
             pinned,
+            creates,
         }
     }
 
@@ -159,7 +169,7 @@ impl<'h> Search<'_, '_, 'h> {
         }
     }
 
-    /// Keeps the best zxid of each candidate for a mismatch at `place`, with the best alternative
+    /// Keeps the best zxids of each candidate for a mismatch at `place`, with the best alternative
     /// last. `rivals` are the candidates that make the needed changes.
     pub(super) fn select_by_trial(
         &mut self,
@@ -235,7 +245,12 @@ impl<'h> Search<'_, '_, 'h> {
         }
         ranked.sort_unstable();
         let mut chosen = FxHashSet::default();
-        ranked.retain(|&(_, number, zxid)| chosen.insert((number, zxid == place)));
+        // The end of a session must be able to yield its late zxid to one that cannot be earlier.
+        let earliest: FxHashMap<CandidateIndex, i64> = alternatives.iter().copied().collect();
+        ranked.retain(|&(_, number, zxid)| {
+            chosen.insert((number, zxid == place))
+                || self.replay.candidate(number).is_end() && earliest[&number] == zxid
+        });
         self.attempt.pruned |= ranked.len() < alternatives.len();
         *alternatives = ranked
             .iter()
@@ -265,12 +280,13 @@ impl<'h> Search<'_, '_, 'h> {
         self.attempt.rewound_to = self.attempt.rewound_to.min(zxid);
         self.replay.tree.rewind(zxid);
         let is_applied = self.replay.apply_candidate(number, zxid).is_ok();
-        let is_complete = fills.is_none_or(|index| self.replay.compare_observations(index).is_ok());
-        let fit = match (is_applied, is_complete) {
-            (true, true) => self.judge_events(guide, number, zxid),
+        let mismatch = fills.and_then(|index| self.replay.compare_observations(index).err());
+        let fit = match (is_applied, mismatch) {
+            (true, None) => self.judge_events(guide, number, zxid),
+            (true, Some(why)) if self.lacks_room_for_creates(guide, &why, zxid) => Fit::Contradicts,
             // A sequential node will have another name once the other changes precede it.
-            (true, false) if self.listed_number(guide, number, zxid).is_some() => Fit::Incomplete,
-            (true, false) => self.judge_events(guide, number, zxid).max(Fit::Incomplete),
+            (true, Some(_)) if self.listed_number(guide, number, zxid).is_some() => Fit::Incomplete,
+            (true, Some(_)) => self.judge_events(guide, number, zxid).max(Fit::Incomplete),
             (false, _) => Fit::Premature,
         };
         let is_seen = fills.is_some() && guide.pinned.get(&number) == Some(&zxid);
@@ -293,16 +309,36 @@ impl<'h> Search<'_, '_, 'h> {
         }
     }
 
+    /// True if a mismatch at `zxid` needs more creates than there are free zxids since a client last
+    /// saw their counter.
+    fn lacks_room_for_creates(&self, guide: &Guide<'_>, why: &Mismatch, zxid: i64) -> bool {
+        let &Mismatch::Differs(Diff::Stat {
+            path,
+            field: "children created",
+            expected,
+            got,
+        }) = why
+        else {
+            return false;
+        };
+        let paths = &self.replay.tree.paths;
+        let window = Window {
+            low: guide
+                .sightings
+                .last_before(create_counter(path), zxid, paths),
+            high: zxid,
+            marks: &[],
+        };
+        let missing = usize::try_from(got - expected).unwrap_or(0);
+        self.free_zxids
+            .count_free(&window, &self.replay.assigned, missing)
+            < missing
+    }
+
     /// Compares the nodes that a candidate has just created or deleted with their next sightings.
     fn judge_events(&self, guide: &Guide<'_>, number: CandidateIndex, zxid: i64) -> Fit {
         let paths = &self.replay.tree.paths;
-        let is_sequential = matches!(
-            self.replay.candidate_op(number),
-            Some(Op::Create {
-                sequential: true,
-                ..
-            })
-        );
+        let is_sequential = self.prefix_of(number).is_some();
         let fits = self
             .replay
             .tree
@@ -360,23 +396,34 @@ impl<'h> Search<'_, '_, 'h> {
                 })
     }
 
-    /// Returns the number that the next listing shows for an unassigned sequential create.
+    /// Returns the number that the next listing shows for an unassigned sequential create, unless
+    /// another create with the same prefix may have made that node.
     fn listed_number(&self, guide: &Guide<'_>, number: CandidateIndex, zxid: i64) -> Option<i64> {
-        let candidate = self.replay.candidate(number);
-        let request = self.replay.prepared.request(candidate.request?);
-        if candidate.assigned.is_some()
-            || !matches!(
-                request.op,
-                Op::Create {
-                    sequential: true,
-                    ..
-                }
-            )
-        {
+        let prefix = self.prefix_of(number)?;
+        if self.replay.candidate(number).assigned.is_some() {
             return None;
         }
-        guide
-            .sightings
-            .next_number(request.path, zxid, &self.replay.tree.paths)
+        let paths = &self.replay.tree.paths;
+        let listed = guide.sightings.next_number(prefix, zxid, paths)?;
+        let is_rival = |&other: &CandidateIndex| {
+            other != number && self.replay.candidate(other).low < listed.zxid
+        };
+        (!guide.creates[&prefix].iter().any(is_rival)).then_some(listed.number)
+    }
+
+    /// Returns the prefix of a candidate that is a sequential create.
+    fn prefix_of(&self, number: CandidateIndex) -> Option<PathId> {
+        let request = self
+            .replay
+            .prepared
+            .request(self.replay.candidate(number).request?);
+        let is_sequential = matches!(
+            request.op,
+            Op::Create {
+                sequential: true,
+                ..
+            }
+        );
+        is_sequential.then_some(request.path)
     }
 }

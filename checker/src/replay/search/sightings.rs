@@ -24,6 +24,12 @@ pub struct Presence {
     pub exists: bool,
 }
 
+/// The number of a sequential node in the listing at a zxid.
+pub struct Listed {
+    pub zxid: i64,
+    pub number: i64,
+}
+
 struct Listing<'h> {
     zxid: i64,
     reply: &'h Reply,
@@ -66,6 +72,8 @@ pub struct Sightings<'h> {
     shown: FxHashMap<Aspect, Vec<i64>>,
     presence: FxHashMap<PathId, Vec<Presence>>,
     listings: FxHashMap<PathId, Vec<Listing<'h>>>,
+    /// The prefix and the number of each sequential node that a completed write has created.
+    completed: FxHashSet<(PathId, i64)>,
 }
 
 impl<'h> Sightings<'h> {
@@ -106,7 +114,12 @@ impl<'h> Sightings<'h> {
             };
             let path = paths.id(path);
             match op {
-                Op::Create { .. } => self.see_change(path, zxid, true, paths),
+                Op::Create { path: prefix, .. } => {
+                    self.see_change(path, zxid, true, paths);
+                    if let Some(number) = number_of(paths.name(path)) {
+                        self.completed.insert((paths.id(prefix), number));
+                    }
+                }
                 Op::Delete { .. } => self.see_change(path, zxid, false, paths),
                 _ => {}
             }
@@ -190,10 +203,13 @@ impl<'h> Sightings<'h> {
             .min_by_key(|presence| presence.zxid)
     }
 
-    /// Returns the number of the only sequential node with this prefix in the next listing.
-    pub fn next_number(&self, prefix: PathId, zxid: i64, paths: &Paths<'_>) -> Option<i64> {
+    /// Returns the number of the only sequential node with this prefix in the next listing, unless
+    /// a completed write has created that node.
+    pub fn next_number(&self, prefix: PathId, zxid: i64, paths: &Paths<'_>) -> Option<Listed> {
         let listing = self.next_listing(prefix, zxid, paths)?;
-        *listing.children().numbers.get(base_name(prefix, paths))?
+        let number = (*listing.children().numbers.get(base_name(prefix, paths))?)?;
+        let zxid = listing.zxid;
+        (!self.completed.contains(&(prefix, number))).then_some(Listed { zxid, number })
     }
 
     fn next_listing(&self, child: PathId, zxid: i64, paths: &Paths<'_>) -> Option<&Listing<'h>> {
