@@ -19,5 +19,5 @@ mod verdict;
 
 pub use evaluations::{Evaluations, Exemption};
 pub use history::{Header, History, Record};
-pub use replay::{Options, check, check_verified, check_with_certificate};
+pub use replay::{Options, POSSIBLE_VIOLATION, check, check_verified, check_with_certificate};
 pub use verdict::{KnownBug, Property, Summary, Verdict, Violation, describe};

@@ -156,8 +156,7 @@ pub fn collect<'h>(
             && let Some(&session) = prepared.session_index.get(&txn.session)
         {
             let known = &prepared.sessions[session as usize];
-            let expiry = prepared.earliest_expiry(known);
-            let begin = known.close_sent.map_or(expiry, |sent| sent.min(expiry));
+            let begin = prepared.earliest_end(known);
             let number = candidates.list.len() as CandidateIndex;
             candidates.batches.insert(txn.zxid, number);
             candidates.list.push(Candidate {

@@ -1,10 +1,10 @@
 //! Finds the candidates that could have caused a change or an event.
 
 use super::apply::Replay;
-use super::candidates::CandidateIndex;
+use super::candidates::{Candidate, CandidateIndex};
 use super::changes::{Change, causes, creates_ephemeral, creates_of, may_create_name};
 use crate::history::{Acl, EventType, Op};
-use crate::model::{NO_PATH, PathId, READ, SessionIndex};
+use crate::model::{Event, NO_PATH, PathId, READ, SessionIndex};
 
 /// Selects the ephemeral nodes that the end of a session is considered to delete.
 #[derive(Clone, Copy)]
@@ -61,35 +61,65 @@ impl Replay<'_, '_> {
         }
     }
 
-    /// True if an indeterminate write or a session end could have caused `event` on a path, in any
-    /// order.
-    pub fn could_have_fired(&self, event: EventType, path: PathId) -> bool {
+    /// True if an indeterminate write or a session end could have caused `event` on a path by the
+    /// recorder's `time`, in any order.
+    pub fn could_have_fired(&self, event: EventType, path: PathId, time: u64) -> bool {
         let mut found = Vec::new();
         for change in causes(event, path) {
             self.providers(change, Reach::Ever, &mut found);
         }
+        let tolerance = self.prepared.history.header.clock_tolerance_ns();
+        let may_have_ended = |create: &Candidate| {
+            let session = &self.prepared.sessions[create.session as usize];
+            self.prepared.earliest_end(session) <= time.saturating_add(tolerance)
+        };
         !found.is_empty()
-            || event == EventType::NodeDeleted && self.could_have_created(path, creates_ephemeral)
+            || event == EventType::NodeDeleted
+                && self.creates(path, creates_ephemeral).any(may_have_ended)
     }
 
-    /// True if, in any order, a path could have had an ACL that is not world-readable.
-    pub fn could_be_restricted(&self, path: PathId) -> bool {
+    /// Returns the zxid after which, in any order, a watched path could have had an ACL that is not
+    /// world-readable.
+    pub fn restricted_after(&self, path: PathId) -> Option<i64> {
+        if self.tree.was_ever_restricted(path) || self.could_have_acl(path) {
+            return Some(i64::MIN);
+        }
         let is_public = |entry: &Acl| &*entry.identity.scheme == "world" && entry.perms & READ != 0;
         let restricts =
             |op: &Op| matches!(op, Op::Create { acl, .. } if !acl.iter().any(is_public));
-        self.tree.was_ever_restricted(path)
-            || self.could_have_acl(path)
-            || self.could_have_created(path, restricts)
+        let first = self
+            .creates(path, restricts)
+            .map(|create| create.low)
+            .min()?;
+        self.has_room_for_create(path).then_some(first)
     }
 
-    /// True if an indeterminate create that satisfies `is_wanted` could have made a node.
-    fn could_have_created(&self, path: PathId, is_wanted: impl Fn(&Op) -> bool) -> bool {
+    /// False if no order lets an indeterminate create of a watched path succeed, because each absence
+    /// of the node ends with a completed create.
+    fn has_room_for_create(&self, path: PathId) -> bool {
+        let is_indeterminate_create = |fired: &Event| {
+            fired.event == EventType::NodeCreated && self.transaction_at(fired.zxid).is_none()
+        };
+        !self.tree.node(path).exists
+            || self.tree.events(path).iter().any(is_indeterminate_create)
+            || self.could_have_fired(EventType::NodeDeleted, path, u64::MAX)
+    }
+
+    /// Returns the indeterminate creates that satisfy `is_wanted` and could have made a node.
+    fn creates(
+        &self,
+        path: PathId,
+        is_wanted: impl Fn(&Op) -> bool,
+    ) -> impl Iterator<Item = &Candidate> {
         let mut found = Vec::new();
         self.providers(Change::Created(path), Reach::Ever, &mut found);
         found
             .into_iter()
-            .filter_map(|number| self.candidate_op(number))
-            .any(|op| creates_of(op, self.tree.paths.name(path)).any(&is_wanted))
+            .filter(move |&number| {
+                self.candidate_op(number)
+                    .is_some_and(|op| creates_of(op, self.tree.paths.name(path)).any(&is_wanted))
+            })
+            .map(|number| self.candidate(number))
     }
 
     /// True if an indeterminate write could have changed the ACL of a path.

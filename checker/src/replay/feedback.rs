@@ -9,6 +9,10 @@ use super::watches::{self, Unexplained, Watched};
 use super::{known_bugs, search};
 use crate::verdict::{Verdict, Violation};
 
+/// How the reason of an unknown verdict begins if the search has neither avoided nor confirmed a
+/// mismatch. `ci/nightly/report.py` looks for these words.
+pub const POSSIBLE_VIOLATION: &str = "possible violation of";
+
 /// Replays the history in an order that explains its responses and notifications. The searches after
 /// the first share one budget of `steps_max`.
 ///
@@ -68,11 +72,10 @@ pub fn find_rejected_bug(replay: &Replay<'_, '_>) -> Option<Box<Violation>> {
 }
 
 /// Builds the verdict for a mismatch that the search has neither avoided nor confirmed.
-/// `ci/nightly/report.py` looks for the first words.
 fn undecided(mismatch: &Violation) -> Verdict {
     let record = mismatch.records.last().map_or(0, |(index, _)| index + 1);
     Verdict::Unknown(format!(
-        "possible violation of {} {} at record {record} ({}): the search reached its limit before it had tried every order",
+        "{POSSIBLE_VIOLATION} {} {} at record {record} ({}): the search reached its limit before it had tried every order",
         mismatch.property.code(),
         mismatch.property.name(),
         mismatch.reason

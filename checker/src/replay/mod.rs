@@ -49,6 +49,7 @@ use crate::partial_history;
 use crate::verdict::{KnownBug, Property, Summary, Verdict, Violation};
 use apply::Replay;
 pub(crate) use end_state::{EndState, end_state_of};
+pub use feedback::POSSIBLE_VIOLATION;
 pub use options::Options;
 use prepared_history::{PreparedHistory, Role};
 use server_log::LogReading;
@@ -211,14 +212,16 @@ fn find_order(
     {
         match order_from_log(replay, log, steps_max / BUDGET_DIVISOR, steps) {
             Ok(watched) => return Ok(watched),
-            Err(violation) if history.has_complete_log() => contradicted = violation,
+            Err(found) if history.has_complete_log() => contradicted = found,
             Err(_) => {}
         }
     }
     // The search ends every session atomically, so it would blame the batches.
     if history.has_batched_close() {
         return Err(match contradicted {
-            Some(violation) => Verdict::Invalid(server_log::decided_by_log(violation)),
+            Some(Contradiction::Response(violation) | Contradiction::Notification(violation)) => {
+                Verdict::Invalid(server_log::decided_by_log(violation))
+            }
             None => Verdict::Unknown(UNEXPLAINED_BATCHES.into()),
         });
     }
@@ -226,11 +229,21 @@ fn find_order(
         steps_max /= BUDGET_DIVISOR;
     }
     match (feedback::search(replay, steps_max, steps), contradicted) {
-        (Err(Verdict::Unknown(_)), Some(violation)) => {
+        // Without the second pattern, an order that is known not to be the real one would excuse a
+        // bug in watches.
+        (Err(Verdict::Unknown(_)), Some(Contradiction::Response(violation)))
+        | (Err(Verdict::Unknown(_)) | Ok(_), Some(Contradiction::Notification(violation))) => {
             Err(Verdict::Invalid(server_log::decided_by_log(violation)))
         }
         (found, _) => found,
     }
+}
+
+/// What the order of the servers' log does not explain.
+enum Contradiction {
+    Response(Box<Violation>),
+    /// The log explains every response, which confirms it.
+    Notification(Box<Violation>),
 }
 
 /// Replays the history in the order of the servers' log. `Err(Some)` is a violation that holds
@@ -241,21 +254,28 @@ fn order_from_log(
     log: LogReading,
     steps_max: u64,
     steps: &mut u64,
-) -> Result<Watched, Option<Box<Violation>>> {
-    let placed = log.placed.map_err(Some)?;
-    let violation = match violated_property::replay_with(replay, &placed)
-        .and_then(|()| watches::check(replay).map_err(Unexplained::into_violation))
-    {
+) -> Result<Watched, Option<Contradiction>> {
+    let placed = log.placed.map_err(Contradiction::Response)?;
+    let checked = violated_property::replay_with(replay, &placed)
+        .map_err(Contradiction::Response)
+        .and_then(|()| {
+            watches::check(replay)
+                .map_err(Unexplained::into_violation)
+                .map_err(Contradiction::Notification)
+        });
+    let contradiction = match checked {
         Ok(watched) => match feedback::find_rejected_bug(replay) {
             // A write that is missing from the log may explain the response without the bug.
-            Some(bug) if !replay.prepared.history.has_complete_log() => bug,
+            Some(bug) if !replay.prepared.history.has_complete_log() => {
+                Contradiction::Response(bug)
+            }
             Some(_) | None => return Ok(watched),
         },
-        Err(violation) => violation,
+        Err(contradiction) => contradiction,
     };
     replay.reset();
     if log.ambiguous.is_empty() {
-        return Err(Some(violation));
+        return Err(Some(contradiction));
     }
     let candidates = replay.candidates.list.clone();
     replay.fix_logged(&placed, &log.ambiguous);

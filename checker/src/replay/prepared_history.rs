@@ -652,4 +652,10 @@ impl<'h> PreparedHistory<'h> {
             base.saturating_add(timeout).saturating_sub(tolerance)
         })
     }
+
+    /// Returns the earliest time at which a session can have expired or been closed.
+    pub fn earliest_end(&self, known: &Session) -> u64 {
+        let expiry = self.earliest_expiry(known);
+        known.close_sent.map_or(expiry, |sent| sent.min(expiry))
+    }
 }

@@ -19,8 +19,9 @@ use crate::history::{EventType, Op};
 use crate::model::{Access, ClientIdentities, Event, PathId, READ, SessionIndex};
 use crate::verdict::Violation;
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 
-/// A condition on the events of one type and path that the write at `zxid` causes.
+/// A condition on the events of one type and path at `zxid`, or up to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requirement {
     pub zxid: i64,
@@ -33,7 +34,7 @@ pub struct Requirement {
 pub enum Condition {
     /// A client was notified of this many events.
     AtLeast(usize),
-    /// A client was notified of at most `count` events after the zxid `since`, up to the write.
+    /// A client was notified of at most `count` events after the zxid `since`.
     AtMost { count: usize, since: i64 },
     /// A client with these identities was notified.
     Readable(ClientIdentities),
@@ -57,6 +58,7 @@ pub struct Objection {
 }
 
 /// The candidates on which an unmet requirement depends.
+#[derive(Default)]
 pub struct Influences {
     /// Those that could meet the requirement by taking effect no later than [`Requirement::since`].
     pub helpful: Vec<CandidateIndex>,
@@ -105,20 +107,36 @@ impl Replay<'_, '_> {
 
     /// True if another order might meet a requirement that the current order does not meet.
     pub fn may_be_met(&self, required: &Requirement) -> bool {
-        let Influences { helpful, harmful } = self.influences_at(required, required.zxid);
-        !helpful.is_empty() || !harmful.is_empty()
+        let is_certain = |zxid| {
+            let Influences { helpful, harmful } = self.influences_at(required, zxid);
+            helpful.is_empty() && harmful.is_empty()
+        };
+        let Condition::AtMost { count, .. } = required.condition else {
+            return !is_certain(required.zxid);
+        };
+        let zxids: Vec<i64> = self.events_of(required).map(|fired| fired.zxid).collect();
+        let certain: usize = zxids
+            .chunk_by(i64::eq)
+            .filter(|write| is_certain(write[0]))
+            .map(<[i64]>::len)
+            .sum();
+        certain <= count
     }
 
     /// Returns the candidates on which an unmet requirement depends.
     pub fn influences(&self, required: &Requirement) -> Influences {
-        let forbidden = match required.condition {
-            Condition::AtMost { count: 0, .. } => self.events_of(required).next(),
-            Condition::AtMost { .. } | Condition::AtLeast(_) | Condition::Readable(_) => None,
+        let Condition::AtMost { count, .. } = required.condition else {
+            return self.influences_at(required, required.zxid);
         };
-        self.influences_at(
-            required,
-            forbidden.map_or(required.zxid, |fired| fired.zxid),
-        )
+        // Of any `count + 1` events, one must not occur.
+        let excess = self.events_of(required).take(count + 1);
+        let mut all = Influences::default();
+        for zxid in BTreeSet::from_iter(excess.map(|fired| fired.zxid)) {
+            let Influences { helpful, harmful } = self.influences_at(required, zxid);
+            all.helpful.extend(helpful);
+            all.harmful.extend(harmful);
+        }
+        all
     }
 
     /// Returns the candidates on which the required events of the write at `zxid` depend.

@@ -3,8 +3,8 @@
 //! The log maps each transaction to a request. The replay assigns exactly these zxids to the
 //! candidates and compares every response. If all agree, the history is valid regardless of where
 //! the log came from. Otherwise nothing is proved, and the search runs as if there were no log. A
-//! contradiction with the log is reported as a violation only if the search is inconclusive and the
-//! log is complete (see [`decided_by_log`]).
+//! contradiction with the log is reported as a violation only if the log is complete, and either the
+//! search is inconclusive or the log explains everything but a notification (see [`decided_by_log`]).
 
 use super::candidates::{Candidate, CandidateIndex, Candidates, Placements};
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
@@ -285,7 +285,7 @@ fn misplaced(
 }
 
 /// Adds to the reason of `violation` that it is based on the servers' complete log. The caller
-/// reports such a violation only if the search cannot decide the history.
+/// reports such a violation only if the search has found none.
 pub fn decided_by_log(mut violation: Box<Violation>) -> Box<Violation> {
     violation.reason = format!(
         "according to the servers' own log, which has every transaction: {}",

@@ -142,6 +142,105 @@ fn unanswered_delete_excuses_a_notification_only_if_it_precedes_the_watch() {
 }
 
 #[test]
+fn notifications_without_zxids_are_counted() {
+    let child = |session, path: &str, zxid| {
+        let op = create_with(path, true, false);
+        request(session, (5, 6), op, zxid, Ok(Reply::Path(path.into())))
+    };
+    let lines = |watched_at, notifications| {
+        let mut lines = vec![
+            child(1, "/q/e", 5),
+            child(4, "/q/f", 6),
+            lost(3, op::delete("/q/e", -1)),
+            watch("/q", WatchMode::Persistent, watched_at),
+            close(),
+            request(
+                4,
+                (33, 34),
+                op::delete("/q/f", -1),
+                CLOSE + 1,
+                Ok(Reply::Done),
+            ),
+            exists(2, (40, 41), "/a", CLOSE + 1, Ok(A0)),
+        ];
+        let notified = notify(2, 35, NodeChildrenChanged, "/q", -1);
+        lines.extend(vec![notified; notifications]);
+        with_timeout(&lines)
+    };
+    assert_valid(&lines(6, 2));
+    assert_violates(Property::WatchOneShot, &lines(6, 1), &[]);
+    // The unanswered delete can precede this watch, unless a response rules that out.
+    let mut later = lines(7, 1);
+    assert_valid(&later);
+    let names = Reply::Names(["e", "f"].map(Into::into).into());
+    later.push(request(5, (22, 23), op::children("/q"), 7, Ok(names)));
+    assert_violates(Property::WatchOneShot, &later, &[]);
+}
+
+#[test]
+fn deletion_without_a_zxid_needs_a_session_that_can_have_ended() {
+    let lines = |notified_at| {
+        with_timeout(&[
+            lost_ephemeral("/e"),
+            watch("/e", WatchMode::Persistent, 10),
+            close(),
+            notify(2, notified_at, NodeDeleted, "/e", -1),
+        ])
+    };
+    assert_valid(&lines(32));
+    assert_violates(Property::WatchNotSpurious, &lines(25), &[]);
+}
+
+#[test]
+fn unanswered_create_hides_a_node_only_if_it_can_have_succeeded() {
+    let restricted = |time| {
+        let mut create = op::create("/x", "");
+        if let Op::Create { acl, .. } = &mut create {
+            *acl = [Acl::new(31 - 1, "world", "anyone")].into();
+        }
+        indeterminate(3, time, create)
+    };
+    let lines = |before: &[Line]| {
+        let unnotified = [
+            watch("/x", WatchMode::Persistent, 10),
+            request(4, (30, 31), op::delete("/x", -1), CLOSE, Ok(Reply::Done)),
+            create(4, (32, 33), "/x", CLOSE + 1),
+            exists(2, (40, 41), "/a", CLOSE, Ok(A0)),
+        ];
+        [before, &unnotified].concat()
+    };
+    let delete = || indeterminate(5, (5, 6), op::delete("/x", -1));
+    assert_valid(&lines(&[delete(), restricted((7, 8))]));
+    assert_violates(Property::WatchOneShot, &lines(&[restricted((7, 8))]), &[]);
+    let too_late = lines(&[delete(), restricted((50, 51))]);
+    assert_violates(Property::WatchOneShot, &too_late, &[]);
+}
+
+#[test]
+fn complete_log_rules_out_the_order_that_would_excuse_a_notification() {
+    let lines = with_timeout(&[
+        ephemeral(1, (5, 6), 5),
+        lost(3, op::delete("/e", -1)),
+        watch("/e", WatchMode::Persistent, 6),
+        close(),
+        caught_up(),
+    ]);
+    let mut history = history(start(), &lines);
+    let txn = |(zxid, kind)| Txn {
+        zxid,
+        session: 1,
+        xid: 0,
+        kind,
+    };
+    history.txns = [(5, TxnKind::Write), (CLOSE, TxnKind::Close)]
+        .map(txn)
+        .into();
+    assert_eq!(verify(&history).word(), "valid");
+    history.header.txns = Some(2);
+    assert_eq!(verify(&history).property(), Some(Property::WatchOneShot));
+}
+
+#[test]
 fn close_of_a_node_that_was_seen_needs_no_search() {
     let stat = Stat {
         ephemeral_owner: 1,

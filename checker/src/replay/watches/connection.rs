@@ -30,6 +30,8 @@ pub struct Connection<'h> {
     pub(super) registered: BTreeMap<WatchKey<'h>, Registration>,
     /// The registered watches that must fire, each with the zxid of the event that fires it next.
     pub(super) due: BTreeSet<(i64, WatchKey<'h>)>,
+    /// The registered watches whose notifications must be counted, each with the zxid at which.
+    pub(super) counted: BTreeSet<(i64, WatchKey<'h>)>,
     /// The registered watches whose last notification matches more than one event.
     pub(super) ambiguous: BTreeSet<WatchKey<'h>>,
     /// Whether the server sends zxids in notifications. Such servers also keep several watch modes
@@ -76,6 +78,9 @@ impl<'h> Connection<'h> {
         if let Some(due) = registration.due() {
             self.due.remove(&(due.zxid, key));
         }
+        if let Some(counted) = registration.next_counted() {
+            self.counted.remove(&(counted.zxid, key));
+        }
         self.ambiguous.remove(&key);
         Some(registration)
     }
@@ -83,6 +88,9 @@ impl<'h> Connection<'h> {
     pub fn put(&mut self, key: WatchKey<'h>, registration: Registration) {
         if let Some(due) = registration.due() {
             self.due.insert((due.zxid, key));
+        }
+        if let Some(counted) = registration.next_counted() {
+            self.counted.insert((counted.zxid, key));
         }
         if registration.is_ambiguous() {
             self.ambiguous.insert(key);
@@ -166,7 +174,21 @@ impl<'h> Connection<'h> {
     /// Returns the first watch whose notification must have arrived by `zxid`. Watches that were
     /// registered by setWatches count only if `after_set_watches` is set.
     pub fn overdue(&self, zxid: i64, after_set_watches: bool) -> Option<WatchKey<'h>> {
-        self.due
+        self.first_until(&self.due, zxid, after_set_watches)
+    }
+
+    /// Like [`Self::overdue`], for a watch whose notifications must be counted.
+    pub fn uncounted(&self, zxid: i64, after_set_watches: bool) -> Option<WatchKey<'h>> {
+        self.first_until(&self.counted, zxid, after_set_watches)
+    }
+
+    fn first_until(
+        &self,
+        watches: &BTreeSet<(i64, WatchKey<'h>)>,
+        zxid: i64,
+        after_set_watches: bool,
+    ) -> Option<WatchKey<'h>> {
+        watches
             .iter()
             .take_while(|(due, _)| *due <= zxid)
             .map(|&(_, key)| key)

@@ -14,7 +14,8 @@ pub enum Matching {
     /// A missing notification identifies its event.
     Exact,
     /// The notifications of a persistent watch have no zxids. If one is missing, it is unknown
-    /// which, so an event that another order might lack is optional.
+    /// which, so an event that another order might lack is optional, and only the number of
+    /// notifications is checked.
     ByCount,
 }
 
@@ -79,7 +80,7 @@ pub fn triggers(
     };
     let mut triggers = Vec::new();
     for path in paths {
-        let readable = !replay.could_be_restricted(path);
+        let readable_until = replay.restricted_after(path).unwrap_or(i64::MAX);
         triggers.extend(
             tree.events(path)
                 .iter()
@@ -89,18 +90,25 @@ pub fn triggers(
                     event: event.event,
                     path,
                     acl: Some(event.acl),
-                    must: readable && replay.certainly_fired(event.zxid, event.event, path),
+                    must: event.zxid <= readable_until
+                        && replay.certainly_fired(event.zxid, event.event, path),
                 }),
         );
     }
+    triggers.sort_by_key(|trigger| (trigger.zxid, trigger.path));
+    let mut counted = Vec::new();
     if matching == Matching::ByCount {
-        for trigger in triggers.iter_mut().filter(|trigger| trigger.must) {
-            trigger.must = require_absence(replay, trigger, i64::MAX)
-                .is_none_or(|required| !replay.may_be_met(&required));
+        for equal in triggers.chunk_by_mut(|left, right| left == right) {
+            if equal[0].must
+                && require_absence(replay, &equal[0], i64::MAX)
+                    .is_some_and(|required| replay.may_be_met(&required))
+            {
+                counted.push(equal[0]);
+                equal.iter_mut().for_each(|trigger| trigger.must = false);
+            }
         }
     }
-    triggers.sort_by_key(|trigger| (trigger.zxid, trigger.path));
-    Triggers::new(triggers)
+    Triggers::new(triggers, counted)
 }
 
 /// Returns what a missing notification of `trigger` requires of the order, if the client has not been
@@ -127,18 +135,18 @@ pub fn require_absence(
     })
 }
 
-/// True if a notification may come from an indeterminate write or a session end. The replay may
-/// have omitted that change, or applied it at a different zxid.
-pub fn may_be_unseen(replay: &Replay<'_, '_>, notified: Notification) -> bool {
+/// True if a notification that arrived at `time` may come from an indeterminate write or a session
+/// end. The replay may have omitted that change, or applied it at a different zxid.
+pub fn may_be_unseen(replay: &Replay<'_, '_>, notified: Notification, time: u64) -> bool {
     let named = notified.zxid > 0 && replay.transaction_at(notified.zxid).is_some();
-    !named && replay.could_have_fired(notified.event, notified.path)
+    !named && replay.could_have_fired(notified.event, notified.path, time)
 }
 
 /// True if an indeterminate write or a session end could have changed a path, or if its ACL may
 /// have suppressed a notification.
 pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
     replay.tree.paths.find(path).is_some_and(|path| {
-        replay.prepared.is_gamekeeper() && replay.could_be_restricted(path)
+        replay.prepared.is_gamekeeper() && replay.restricted_after(path).is_some()
             || could_have_changed(replay, path)
     })
 }
@@ -147,7 +155,9 @@ pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
 /// its ACL suppressed the notification.
 pub fn may_fire_unnoticed(replay: &Replay<'_, '_>, path: &str) -> bool {
     let path = replay.tree.paths.find(path);
-    path.is_some_and(|path| replay.could_be_restricted(path) && could_have_changed(replay, path))
+    path.is_some_and(|path| {
+        replay.restricted_after(path).is_some() && could_have_changed(replay, path)
+    })
 }
 
 fn could_have_changed(replay: &Replay<'_, '_>, path: PathId) -> bool {
@@ -159,7 +169,7 @@ fn could_have_changed(replay: &Replay<'_, '_>, path: PathId) -> bool {
     ];
     events
         .into_iter()
-        .any(|event| replay.could_have_fired(event, path))
+        .any(|event| replay.could_have_fired(event, path, u64::MAX))
 }
 
 /// Returns the missed event that a setWatches served at `zxid` must report to a client that had

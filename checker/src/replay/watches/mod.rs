@@ -30,7 +30,7 @@ mod registration;
 
 use super::apply::Replay;
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
-use super::requirements::Objection;
+use super::requirements::{Condition, Objection, Requirement};
 use crate::evaluations::Evaluations;
 use crate::history::{Body, ErrorCode, History, Op, Record, SessionEvent, WatchMode};
 use crate::model::CONFIG;
@@ -332,6 +332,45 @@ impl<'c, 'h> Watcher<'c, 'h> {
             return self.report_missed(process, key, &[request.invoke, index], &how);
         }
         connection.completed(zxid, after_set_watches);
+        self.check_counts(process, request, after_set_watches)
+    }
+
+    /// P11 for watches with [`Matching::ByCount`]: by a reply, the client must have received as many
+    /// notifications as there were events.
+    fn check_counts(
+        &mut self,
+        process: u32,
+        request: &Request<'h>,
+        after_set_watches: bool,
+    ) -> Result<(), Box<Violation>> {
+        let zxid = request.zxid;
+        let connection = self.connections.entry(process).or_default();
+        while let Some(order) = self.order
+            && let Some(key) = connection.uncounted(zxid, after_set_watches)
+            && let Some(mut registration) = connection.take(key)
+            && let Some((Trigger { event, path, .. }, count)) = registration.take_counted()
+        {
+            let origin = registration.origin;
+            connection.put(key, registration);
+            let since = origin.zxid;
+            let required = Requirement {
+                zxid,
+                event,
+                path,
+                condition: Condition::AtMost { count, since },
+            };
+            if !order.is_met(&required) {
+                let reason = format!(
+                    "the watch on {} was triggered by {} of {} more often than it was notified before a response at {zxid:#x}",
+                    key.1,
+                    event.name(),
+                    order.tree.paths.name(path)
+                );
+                let indices = [origin.record, request.invoke, request.done];
+                let violation = self.violation(Property::WatchOneShot, &indices, reason);
+                return self.report(process, Some(required), violation);
+            }
+        }
         Ok(())
     }
 

@@ -115,9 +115,10 @@ impl<'h> Watcher<'_, 'h> {
         notified: Notification,
         path: &'h str,
     ) -> Cause {
+        let time = self.prepared.history.records[index as usize].time;
         let unseen = self
             .order
-            .is_none_or(|order| events::may_be_unseen(order, notified));
+            .is_none_or(|order| events::may_be_unseen(order, notified, time));
         let connection = self.connections.entry(process).or_default();
         // A setWatches in flight may have generated the notification.
         let from_set_watches = notified.zxid <= 0 && !connection.set_watches_pending.is_empty();

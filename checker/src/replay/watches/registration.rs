@@ -14,6 +14,7 @@
 
 use crate::history::{EventType, WatchKind, WatchMode};
 use crate::model::{AclId, PathId};
+use rustc_hash::FxHashMap;
 use std::rc::Rc;
 
 /// With more cursors than this, the watch is treated as uncertain.
@@ -145,11 +146,13 @@ pub struct Triggers {
     /// For each position in `list`, the index of the first event at or after it that cannot be
     /// skipped.
     next_must: Vec<usize>,
+    /// The events that may be skipped only because another order might lack them.
+    counted: Vec<Trigger>,
 }
 
 impl Triggers {
-    /// Creates the list from `triggers`, which must be sorted by zxid.
-    pub fn new(triggers: Vec<Trigger>) -> Self {
+    /// Creates the list from `triggers` and `counted`, which must be sorted by zxid.
+    pub fn new(triggers: Vec<Trigger>, counted: Vec<Trigger>) -> Self {
         let mut next_must = vec![triggers.len(); triggers.len() + 1];
         for (at, trigger) in triggers.iter().enumerate().rev() {
             next_must[at] = if trigger.must { at } else { next_must[at + 1] };
@@ -157,6 +160,7 @@ impl Triggers {
         Triggers {
             list: triggers,
             next_must,
+            counted,
         }
     }
 
@@ -253,6 +257,10 @@ pub struct Registration {
     pub silent_since: i64,
     triggers: Rc<Triggers>,
     cursors: Vec<Cursor>,
+    /// The index of the next event in [`Triggers::counted`].
+    counted_at: usize,
+    /// The number of notifications of each type and path, while there is such an event.
+    received: FxHashMap<(EventType, PathId), usize>,
 }
 
 /// Why a notification does not fit a watch.
@@ -274,6 +282,10 @@ impl Registration {
         Registration {
             origin,
             silent_since: origin.zxid,
+            counted_at: triggers
+                .counted
+                .partition_point(|trigger| trigger.zxid <= origin.zxid),
+            received: FxHashMap::default(),
             triggers,
             cursors: vec![Cursor { at, notified }],
         }
@@ -299,6 +311,24 @@ impl Registration {
         latest
     }
 
+    /// The next event after which the notifications must be counted, if the watch is certainly
+    /// registered.
+    pub fn next_counted(&self) -> Option<&Trigger> {
+        if !self.origin.certain {
+            return None;
+        }
+        self.triggers.counted.get(self.counted_at)
+    }
+
+    /// Passes [`Self::next_counted`], and returns it with the number of notifications of its type
+    /// and path.
+    pub fn take_counted(&mut self) -> Option<(Trigger, usize)> {
+        let trigger = *self.next_counted()?;
+        self.counted_at += 1;
+        let received = self.received.get(&(trigger.event, trigger.path));
+        Some((trigger, received.copied().unwrap_or(0)))
+    }
+
     /// True if it is uncertain which event the last notification belonged to.
     pub fn is_ambiguous(&self) -> bool {
         self.cursors.len() > 1
@@ -322,6 +352,12 @@ impl Registration {
     /// event that is not in the list. Returns the possible events (empty if they are unknown), or
     /// None if the notification does not match.
     pub fn accept(&mut self, notified: Notification, unseen: bool) -> Option<Vec<Trigger>> {
+        if self.next_counted().is_some() {
+            *self
+                .received
+                .entry((notified.event, notified.path))
+                .or_default() += 1;
+        }
         let mut next = Vec::new();
         for cursor in &self.cursors {
             self.triggers
@@ -425,7 +461,10 @@ mod tests {
             certain,
             ..Origin::default()
         };
-        Registration::new(Rc::new(Triggers::new(triggers.collect())), origin)
+        Registration::new(
+            Rc::new(Triggers::new(triggers.collect(), Vec::new())),
+            origin,
+        )
     }
 
     fn notified(zxid: i64, path: PathId) -> Notification {
