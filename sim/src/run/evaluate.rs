@@ -18,7 +18,8 @@ use crate::setup::exemption::Exemption;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{self, Body, History, Op, TxnKind};
 use gamekeeper_checker::{
-    Options, Property, Verdict as CheckerVerdict, check, check_with_certificate, describe,
+    Options, POSSIBLE_VIOLATION, Property, Verdict as CheckerVerdict, check,
+    check_with_certificate, describe,
 };
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Evaluations, Evidence, Outcome, Symptom, Verdict, seconds};
@@ -63,15 +64,22 @@ pub fn verdict_of(
     if let Some(invalid) = report(Fact::ClientsReported(protocol_error)) {
         return invalid;
     }
-    // Such a run has skipped its final reads, so it could hide a lost write.
-    let findings = pipeline.findings();
+    unless_stalled(otherwise, pipeline.findings())
+}
+
+/// Makes a run unknown if it has skipped its final reads, because it could hide a lost write.
+fn unless_stalled(verdict: Verdict, findings: &Findings) -> Verdict {
+    // The checker's reason may be a possible violation, which must fail a nightly run.
+    if matches!(verdict, Verdict::Unknown { .. }) {
+        return verdict;
+    }
     let has_stalled = |invariant| findings.was_exempt(invariant, Exemption::TimingConditions);
     if has_stalled(Invariant::Convergence) || has_stalled(Invariant::TwinIsReplaced) {
         let why = "the ensemble did not recover in time, but the scenario is far outside the timing \
                    conditions; raise `timing.tick_ms`, or use faster links and disks";
         return Verdict::Unknown { why: why.into() };
     }
-    otherwise
+    verdict
 }
 
 fn planned_faults(scenario: &Scenario) -> usize {
@@ -149,18 +157,24 @@ pub fn properties() -> Vec<String> {
 }
 
 /// Makes the first missed service level the verdict of a run that has no other failure. Otherwise it
-/// becomes the last line of that failure's evidence.
+/// is appended to that failure's evidence. A possible violation counts as a failure, because it fails a
+/// nightly run and a rare miss does not.
 pub fn add_missed_service_level(outcome: &mut Outcome, findings: &Findings, history: &History) {
     let Some(missed) = findings.missed_service_level() else {
         return;
     };
-    if let Verdict::Invalid { records, .. } = &mut outcome.verdict {
-        let name = missed.invariant.name();
-        let at = seconds(missed.at_ns);
-        records.push(format!("the run also missed the service level {name}, at {at}").into());
-    } else {
-        outcome.verdict = invalid(missed, history);
-        outcome.missed_ns = Some(missed.at_ns);
+    let name = missed.invariant.name();
+    let at = seconds(missed.at_ns);
+    let note = format!("the run also missed the service level {name}, at {at}");
+    match &mut outcome.verdict {
+        Verdict::Invalid { records, .. } => records.push(note.into()),
+        Verdict::Unknown { why } if why.starts_with(POSSIBLE_VIOLATION) => {
+            *why = format!("{why}; {note}");
+        }
+        Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => {
+            outcome.verdict = invalid(missed, history);
+            outcome.missed_ns = Some(missed.at_ns);
+        }
     }
 }
 
@@ -314,6 +328,23 @@ mod tests {
         findings.require(Invariant::Agreement, false, Vec::new);
         let rule = findings.broken_rule().map(|broken| broken.invariant);
         assert_eq!(rule, Some(Invariant::Agreement));
+    }
+
+    #[test]
+    fn possible_violation_is_hidden_by_neither_a_stall_nor_a_missed_service_level() {
+        let mut findings = Findings::default();
+        findings.count(Invariant::Convergence, Exemption::TimingConditions.into());
+        findings.require(Invariant::TimelyExpiry, false, Vec::new);
+        let stalled = unless_stalled(Verdict::Valid, &findings).to_string();
+        assert!(stalled.starts_with("unknown: the ensemble did not recover"));
+
+        let why = "possible violation of P12".into();
+        let mut outcome = Outcome::new(1);
+        outcome.verdict = unless_stalled(Verdict::Unknown { why }, &findings);
+        add_missed_service_level(&mut outcome, &findings, &History::default());
+        let verdict = outcome.verdict.to_string();
+        let expected = "unknown: possible violation of P12; the run also missed the service level TimelyExpiry";
+        assert!(verdict.starts_with(expected), "{verdict}");
     }
 
     #[test]
