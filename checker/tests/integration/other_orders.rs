@@ -99,17 +99,19 @@ fn unanswered_create_explains_a_deletion_only_if_the_responses_allow_it() {
 
 #[test]
 fn sequential_name_in_a_notification_needs_earlier_creates() {
-    let lines = |path| {
-        [
-            lost_ephemeral("/q/e-"),
-            lost(3, op::create("/q/other", "")),
-            watch("/q", WatchMode::Recursive, 10),
-            close(),
-            at_close(NodeDeleted, path),
-        ]
-    };
-    assert_valid(&lines("/q/e-0000000004"));
-    assert_violates(Property::WatchNotSpurious, &lines("/q/e-0000000005"), &[]);
+    for close in [close(), indeterminate(1, (30, 31), Op::Close)] {
+        let lines = |path| {
+            [
+                lost_ephemeral("/q/e-"),
+                lost(3, op::create("/q/other", "")),
+                watch("/q", WatchMode::Recursive, 10),
+                close.clone(),
+                at_close(NodeDeleted, path),
+            ]
+        };
+        assert_valid(&lines("/q/e-0000000004"));
+        assert_violates(Property::WatchNotSpurious, &lines("/q/e-0000000005"), &[]);
+    }
 }
 
 #[test]

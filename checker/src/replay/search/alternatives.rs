@@ -215,7 +215,17 @@ impl Search<'_, '_, '_> {
                         .is_some_and(creates_ephemeral)
                 };
                 for change in self.creates_before_end(unattributed as usize) {
-                    found.extend(providers_of(change, Reach::Ever).filter(is_ephemeral));
+                    let creates =
+                        Vec::from_iter(providers_of(change, Reach::Ever).filter(is_ephemeral));
+                    // An assigned create may have got another name for lack of an earlier sibling.
+                    let is_assigned =
+                        |create: &Provider| self.replay.candidate(create.number).assigned.is_some();
+                    if creates.iter().any(is_assigned)
+                        && let Some(sibling) = self.earlier_children(change)
+                    {
+                        found.extend(providers_of(sibling, Reach::Now));
+                    }
+                    found.extend(creates);
                 }
             }
             (&Mismatch::Unmet(index), _) => {
