@@ -231,6 +231,13 @@ pub enum Problem {
     )]
     Claimed,
     #[error(
+        "this server has started empty and formed an ensemble of its own, but servers {} expect a member of their \
+         ensemble at its IP address, so it has stopped serving. If they belong to another deployment, restart it. To \
+         join them instead, save the data with `gamekeeper export --allow-outdated`, and move this data directory away",
+        id_list(.0)
+    )]
+    SoleVoterExpected(Vec<ServerId>),
+    #[error(
         "rejected server {0}: it leads with a history that lacks transactions committed here, so disks were \
          rolled back or copied. This server keeps its data, which may be the last copy of those transactions. Save \
          both histories with `gamekeeper export --allow-outdated`, and then move the unwanted directories away"

@@ -18,7 +18,10 @@ use std::collections::BTreeSet;
 pub struct Membership {
     /// The peers whose ensemble has listed this empty server as a member. Each prevents a bootstrap.
     known_members: BTreeSet<ServerId>,
-    /// The peers that have expected another process at this server's IP address.
+    /// This process has started without an ensemble.
+    pub(super) was_empty: bool,
+    /// The peers that may have expected this server's lost disk at its IP address. They are forgotten once
+    /// it belongs to an ensemble with other voters.
     expected_by: BTreeSet<ServerId>,
     /// A connected server of another ensemble lists this sole voter as a member.
     has_claimant: bool,
@@ -38,6 +41,7 @@ impl Membership {
     pub fn new(file: &ServerFile) -> Membership {
         Membership {
             known_members: BTreeSet::new(),
+            was_empty: false,
             expected_by: BTreeSet::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -53,10 +57,6 @@ impl Membership {
 
     pub fn expected_by(&self) -> &BTreeSet<ServerId> {
         &self.expected_by
-    }
-
-    pub fn record_expectation(&mut self, peer: ServerId) {
-        self.expected_by.insert(peer);
     }
 
     /// Adds known members, and forgets the peers that report that they are empty.
@@ -84,10 +84,26 @@ impl LocalState {
             && !self.config.file.is_standalone()
     }
 
+    /// Records that `peer` has expected another process at this server's IP address, unless nothing suggests that
+    /// this server is the same member with a new disk.
+    pub fn record_expectation(&mut self, peer: ServerId) {
+        let file = &self.config.file;
+        let may_be_member = file.reconfig_enabled || !file.has_wildcard_line();
+        if self.membership.was_empty && may_be_member && !file.is_standalone() {
+            self.is_changed |= self.membership.expected_by.insert(peer);
+        }
+    }
+
+    /// True if this process has bootstrapped alone, although another ensemble may count on it. That is not
+    /// stored, so that a restart frees a server of another deployment.
+    pub fn is_expected_elsewhere(&self) -> bool {
+        !self.membership.expected_by.is_empty() && self.is_sole_voter()
+    }
+
     /// True if this server must neither vote nor serve. Either `gamekeeper recover` has replaced
-    /// its ensemble, or it is a sole voter that another ensemble lists as a member.
+    /// its ensemble, or it is a sole voter that another ensemble lists as a member, or may do so.
     pub fn is_displaced(&self) -> bool {
-        self.is_claimed() || self.epochs.newest().is_retired
+        self.is_claimed() || self.is_expected_elsewhere() || self.epochs.newest().is_retired
     }
 
     /// Updates the epoch record from the peers' statuses. This server is retired if another
@@ -124,6 +140,12 @@ impl LocalState {
                 );
         }
         self.membership.has_claimant = has_claimant;
+        if self
+            .configuration()
+            .is_some_and(|own| !own.is_sole_voter(self.replica))
+        {
+            self.membership.expected_by.clear();
+        }
         self.candidacy.forget_rejections(&self.links);
         let has_peers = self.links.peers().next().is_some();
         let update = |record: &mut EpochRecord| {

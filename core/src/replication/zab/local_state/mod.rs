@@ -72,6 +72,7 @@ impl LocalState {
             is_changed: true,
             config,
         };
+        local.membership.was_empty = local.ensemble().is_none();
         local.epochs.update(
             |record| {
                 record.server = Some(replica.server);

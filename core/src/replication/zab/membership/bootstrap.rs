@@ -56,16 +56,23 @@ impl InitialVoter {
     }
 }
 
+/// True if a peer reports that `gamekeeper recover` has replaced this ensemble.
+pub(super) fn is_retired(local: &LocalState, ensemble: EnsembleId) -> bool {
+    local
+        .links
+        .peers()
+        .any(|peer| peer.retired.contains(&ensemble))
+}
+
 /// The connected servers that belong to an ensemble, including those that exclude this server.
 /// Ensembles that some peer reports as retired do not count.
 pub(super) fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
-    let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
     let excluding = local.links.excluded_by.iter().map(|status| &**status);
     local
         .links
         .peers()
         .chain(excluding)
-        .filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
+        .filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(local, id)))
 }
 
 /// The ensemble that an empty server may join. This is the ensemble that lists the server as a

@@ -7,10 +7,10 @@
 //!
 //! Invariant: an open port never closes.
 
-use super::bootstrap::{listens_until, peers_with_data};
+use super::bootstrap::{is_retired, peers_with_data};
 use super::repair::{is_admitted, may_need_admission, must_rejoin};
 use crate::base::event::Role;
-use crate::base::{Epoch, Mono, Problem, ServerId};
+use crate::base::{EnsembleId, Epoch, Mono, Problem, ServerId};
 use crate::replication::zab::local_state::LocalState;
 use crate::replication::zab::messages::status::{PeerState, Status};
 
@@ -22,9 +22,10 @@ pub enum ClientPort {
     Dialling,
     /// A running ensemble lists the server as a voter, so the server waits for its admission.
     Needed {
-        /// The server has dialled such a peer, so it also waits once the link has ended. A peer that has
-        /// only dialled in may belong to another deployment, and must not stall a first start for good.
-        is_confirmed: bool,
+        /// The ensemble of such a peer that the server has dialled. The server then also waits once the link
+        /// has ended, until that ensemble is retired. A peer that has only dialled in may belong to another
+        /// deployment, and must not stall a first start for good.
+        confirmed: Option<EnsembleId>,
     },
     Open,
 }
@@ -55,16 +56,25 @@ impl ClientPort {
             return self;
         }
         let witnesses = || peers_listing_me(local).filter(|peer| has_run(peer));
-        let is_confirmed = self == ClientPort::Needed { is_confirmed: true }
-            || witnesses().any(|peer| local.links.can_dial(peer.replica.server));
-        let is_needed = is_confirmed || witnesses().next().is_some();
+        let confirmed = witnesses()
+            .find(|peer| local.links.can_dial(peer.replica.server))
+            .and_then(|peer| peer.ensemble)
+            .or(self.confirmed().filter(|id| !is_retired(local, *id)));
+        let is_needed = confirmed.is_some() || witnesses().next().is_some();
         let is_dialling = !role.serves() && is_dialling(local, now);
         if is_needed && (is_dialling || !is_turned_away(local)) {
-            ClientPort::Needed { is_confirmed }
+            ClientPort::Needed { confirmed }
         } else if is_dialling {
             ClientPort::Dialling
         } else {
             ClientPort::Open
+        }
+    }
+
+    fn confirmed(self) -> Option<EnsembleId> {
+        match self {
+            ClientPort::Needed { confirmed } => confirmed,
+            ClientPort::Rejoining | ClientPort::Dialling | ClientPort::Open => None,
         }
     }
 
@@ -94,12 +104,13 @@ fn has_run(peer: &Status) -> bool {
 }
 
 /// True while a peer may be about to report a running ensemble, for at most `syncLimit`. A dial can take
-/// far longer if a name server does not respond.
+/// far longer if a name server does not respond. A peer that has no address in common with this server
+/// responds only once it has dialled it too.
 fn is_dialling(local: &LocalState, now: Mono) -> bool {
     let until = local.started_at.plus_ms(local.config.sync_limit_ms());
     now < until
         && (!local.links.has_tried_all()
-            || listens_until(local, now).is_some()
+            || local.links.unrecognised().next().is_some()
             || is_election_due(local))
 }
 

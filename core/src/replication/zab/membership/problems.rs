@@ -14,6 +14,9 @@ pub fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
     let mut problems = Vec::from_iter(local.epochs.is_unrepaired().then_some(Problem::Unrepaired));
     if local.is_claimed() {
         problems.push(Problem::Claimed);
+    } else if local.is_expected_elsewhere() {
+        let peers = local.membership.expected_by().iter().copied().collect();
+        problems.push(Problem::SoleVoterExpected(peers));
     }
     let level = local.level();
     let level_max = local.config.level_max;

@@ -2,7 +2,7 @@
 
 use super::cluster::{Item, TestCluster};
 use super::disk::Disk;
-use crate::base::{LinkId, Problem, ServerId};
+use crate::base::{EnsembleId, LinkId, Problem, ServerId};
 use crate::members::Members;
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{LinkKind, Zab, ZabInput};
@@ -57,14 +57,14 @@ fn assert_opens_with_its_vote(cluster: &mut TestCluster) {
     assert!(zab(cluster, EMPTY).may_vote());
 }
 
-fn reject_empty(cluster: &mut TestCluster, peer: ServerId) {
+fn tell_empty(cluster: &mut TestCluster, peer: ServerId, message: impl Fn() -> Message) {
     let ends = cluster.servers[&EMPTY].ends.iter();
     let links: Vec<LinkId> = ends
         .filter(|(_, end)| end.peer == peer && end.kind == LinkKind::Election)
         .map(|(link, _)| *link)
         .collect();
     for link in links {
-        let message = Message::Duplicate;
+        let message = message();
         cluster.step(EMPTY, ZabInput::Message { link, message });
     }
 }
@@ -82,18 +82,18 @@ fn ordered_first_start_opens_each_port_without_a_timeout() {
 }
 
 #[test]
-fn single_server_opens_immediately_unless_it_listens_for_an_ensemble() {
-    for (file, reconfig_enabled, listens) in [
-        (Members::default(), true, false),
-        (Members::numbered(1, 0), false, false),
-        (Members::numbered(1, 0), true, true),
+fn server_that_lists_no_peer_opens_immediately() {
+    // In the last case, its peers may find it only once it is ready, and must do so before it bootstraps.
+    for (file, reconfig_enabled) in [
+        (Members::default(), true),
+        (Members::numbered(1, 0), false),
+        (Members::numbered(1, 0), true),
     ] {
         let mut cluster = TestCluster::new(1, 0);
         cluster.files.insert(EMPTY, file);
         cluster.reconfig_enabled = reconfig_enabled;
         cluster.start(EMPTY);
-        assert_eq!(is_open(&cluster), !listens);
-        cluster.run_until(SYNC_LIMIT_MS, "the port opens", is_open);
+        assert!(is_open(&cluster));
     }
 }
 
@@ -152,13 +152,35 @@ fn restart_before_the_admission_does_not_open_the_port() {
 }
 
 #[test]
-fn first_server_of_a_grown_ensemble_waits_to_be_dialled() {
-    let mut cluster = wiped();
-    cluster.reconfig_enabled = true;
-    cluster.files.insert(EMPTY, Members::numbered(1, 0));
+fn wait_ends_once_the_ensemble_is_retired() {
+    let mut cluster = held();
     cluster.crash(LEADER, 0, 0);
+    cluster.run_until_idle();
+    let mut recovered = zab(&cluster, FOLLOWER).status().clone();
+    recovered.sequence += 1;
+    recovered.retired.extend(recovered.ensemble);
+    recovered.ensemble = Some(EnsembleId::new(7));
+    recovered.voters.retain(|voter| *voter == FOLLOWER);
+    tell_empty(&mut cluster, FOLLOWER, || {
+        Message::Status(recovered.clone().into())
+    });
+    assert!(is_open(&cluster));
+}
+
+#[test]
+fn replacement_that_spells_all_names_differently_waits_to_be_recognised() {
+    let mut cluster = wiped();
+    let mut file = Members::numbered(3, 0);
+    for line in file.0.values_mut() {
+        line.host = format!("{}.example", line.host).into();
+    }
+    cluster.files.insert(EMPTY, file);
+    cluster.is_blocked = |end| end.dialling && end.peer == EMPTY;
     cluster.start(EMPTY);
-    assert_stays_closed(&mut cluster);
+    cluster.wait(SYNC_LIMIT_MS / 2);
+    assert!(!is_open(&cluster));
+    cluster.is_blocked = |_| false;
+    assert_opens_with_its_vote(&mut cluster);
 }
 
 #[test]
@@ -197,8 +219,8 @@ fn unanswered_dials_delay_the_port_by_the_sync_limit() {
 #[test]
 fn duplicate_opens_its_port_once_no_leader_accepts_it() {
     let mut cluster = held();
-    reject_empty(&mut cluster, FOLLOWER);
+    tell_empty(&mut cluster, FOLLOWER, || Message::Duplicate);
     assert!(!is_open(&cluster));
-    reject_empty(&mut cluster, LEADER);
+    tell_empty(&mut cluster, LEADER, || Message::Duplicate);
     assert!(is_open(&cluster));
 }

@@ -6,6 +6,7 @@ use super::removal::try_inputs;
 use crate::base::identity::Expectation;
 use crate::base::problem::DuplicateProcess;
 use crate::base::{Incarnation, LinkId, LinkKind, Mono, Output, Problem, ProcessId, ServerId};
+use crate::members::Members;
 use crate::replication::zab::links::{Links, OwnEnsemble};
 use crate::replication::zab::message::Message;
 use crate::replication::zab::messages::status::{PeerState, Status};
@@ -558,4 +559,50 @@ fn a_rejected_guess_prevents_only_the_bootstrap_of_a_lone_server() {
         let is_explained = problems.contains(&Problem::BootstrapExpected(vec![peer]));
         assert_eq!(is_explained, voters == 1);
     }
+}
+
+#[test]
+fn a_rejected_guess_stops_a_lone_server_only_in_the_process_that_has_bootstrapped() {
+    for (host, reconfig_enabled, may_be_member) in [
+        (None, true, true),
+        (None, false, true),
+        (Some("0.0.0.0"), true, true),
+        (Some("0.0.0.0"), false, false),
+    ] {
+        let mut cluster = TestCluster::new(1, 0);
+        cluster.reconfig_enabled = reconfig_enabled;
+        let mut file = Members::numbered(1, 0);
+        if let Some(host) = host {
+            file.0.get_mut(&FOLLOWER).expect("it is listed").host = host.into();
+        }
+        cluster.files.insert(FOLLOWER, file);
+        for stops in [may_be_member, false] {
+            cluster.start(FOLLOWER);
+            cluster.run_until(5_000, "it serves", TestCluster::is_serving);
+            let peer = ServerId(4);
+            cluster.step(FOLLOWER, ZabInput::GuessRejected { peer });
+            cluster.wait(3 * cluster.config.sync_limit_ms());
+            assert_eq!(cluster.is_serving(), !stops, "{host:?} {reconfig_enabled}");
+            let problems = zab(&cluster, FOLLOWER).problems(cluster.clock());
+            let is_explained = problems.contains(&Problem::SoleVoterExpected(vec![peer]));
+            assert_eq!(is_explained, stops);
+            cluster.crash(FOLLOWER, 0, 0);
+        }
+    }
+}
+
+#[test]
+fn a_rejected_guess_is_forgotten_once_the_server_has_other_voters() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.reconfig_enabled = true;
+    cluster.start_all();
+    cluster.step(LEADER, ZabInput::GuessRejected { peer: ServerId(4) });
+    cluster.run_until(2_000, "all serve", TestCluster::is_serving);
+    let mut alone = Members::numbered(3, 0);
+    alone.0.retain(|server, _| *server == LEADER);
+    assert!(cluster.reconfigure(LEADER, &alone.roles()));
+    cluster.wait(3 * cluster.config.sync_limit_ms());
+    let voters = &zab(&cluster, LEADER).status().voters;
+    assert!(voters.iter().eq([&LEADER]));
+    assert!(zab(&cluster, LEADER).role().serves());
 }
