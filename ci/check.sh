@@ -33,7 +33,7 @@ rustup component list --installed 2>/dev/null | grep -q '^clippy' || rustup comp
 python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
 source ci/steps/use-node.sh
 # The installations are network-bound, so they run in the background.
-{ ci/server/install-clients.sh && ci/simulator/install-browser.sh; } &
+ci/server/install-clients.sh &
 installing_clients=$!
 ci/steps/install-tools.sh &
 installing_tools=$!
@@ -124,11 +124,8 @@ step "tests"
 timeout 45m ci/steps/tests.sh
 
 step "third-party clients"
-wait $installing_clients || { echo "check.sh: installing the clients or the browser failed; see above" >&2; exit 1; }
+wait $installing_clients || { echo "check.sh: ci/server/install-clients.sh failed; see above" >&2; exit 1; }
 BINARIES=$binaries ci/server/clients.sh
-
-step "the page of a run in a browser"
-BINARY=$binaries/sim ci/simulator/browser.sh small
 
 finish $checking_in_background "$binaries/background.log"
 

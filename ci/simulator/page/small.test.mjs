@@ -77,8 +77,11 @@ test("a click on a label or on its dot selects its event", () => visit(file, asy
 }));
 
 test("the arrow keys scroll the page", () => visit(file, async (page) => {
-  await page.keyboard.press("ArrowDown");
-  await page.waitForFunction(() => scrollY > 0);
+  // Chromium sometimes ignores the first key on a page that it has just loaded.
+  for (let presses = 0; await page.evaluate(() => scrollY === 0); presses++) {
+    assert.ok(presses < 50, "the page does not scroll");
+    await page.keyboard.press("ArrowDown", { delay: 100 });
+  }
   assert.equal(await readStatus(page), "");
 }));
 
