@@ -6,6 +6,7 @@ pub mod debug;
 pub mod exec;
 pub mod explore;
 pub mod export;
+mod generated;
 mod output;
 pub mod pack;
 mod private;

@@ -5,7 +5,7 @@
 //! closed to other users. The project's directory therefore makes no file private, and a directory
 //! above it only its own files, such as `~/.npmrc`.
 
-use crate::commands::run;
+use crate::commands::generated::name_suffix;
 use crate::spec::system::SystemSpec;
 use gamekeeper_linux::source::{Metadata, Source};
 use gamekeeper_runner::scenario::quoted;
@@ -74,8 +74,9 @@ fn is_private(spec: &SystemSpec, path: &Path) -> bool {
         return false;
     };
     let is_protected = mode & READ_BY_OTHERS == 0 || is_in_closed_directory(spec, path);
-    // The system file that `run` has saved belongs to the run.
-    let is_own = |hash: &str| path == spec.path && path.ends_with(run::file_name(hash));
+    // A generated system file belongs to the run.
+    let is_own =
+        |hash: &str| path == spec.path && path.to_string_lossy().ends_with(&name_suffix(hash));
     // A run can look up a file that it cannot read, such as that of another user.
     is_protected && source.hash(path).is_ok_and(|hash| !is_own(&hash))
 }
