@@ -38,6 +38,9 @@ const EXAMPLES: &str = "  sim --seed 42                 Simulate and check one r
 To test unmodified executables, use sim-exec.";
 
 fn advise_sim_exec() -> String {
+    if !gamekeeper_runner::build_info::is_in_own_workspace() {
+        return "use `sim-exec`, which has its own package".into();
+    }
     let cargo_run = gamekeeper_runner::build_info::cargo("run");
     format!("use `sim-exec` ({cargo_run} --bin sim-exec -- --help)")
 }

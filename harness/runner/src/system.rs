@@ -1,7 +1,7 @@
 //! The interface between the runner and the system under test.
 
 use crate::plan::{CrashPoint, FaultKind, PlannedFault, generate};
-use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, cargo_command};
+use crate::scenario::{Problems, Scenario, ScenarioFile, binary_name, own_command};
 use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{
     Cluster, Evidence, MachineNames, Outcome, Symptom, Verdict, Wording,
@@ -76,7 +76,7 @@ pub trait System: Sync + Sized {
 
     /// The beginning of the commands that reports print, quoted for a shell.
     fn command(&self) -> String {
-        cargo_command()
+        own_command()
     }
 
     /// Like [`System::command`], for the command that repeats the current `replay`.

@@ -29,7 +29,7 @@ use gamekeeper_reports::rundir::{
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::{Fault, FaultKind, KillMode, PlannedFault, StallPlace, Target};
 use gamekeeper_runner::rundir::recorded_inputs;
-use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted};
+use gamekeeper_runner::scenario::{Problems, Scenario, ScenarioFile, quoted, started_name};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{CoverageGoals, Keep, Run, System, SystemParams};
 use gamekeeper_tracee::{Cpu, Limits, Tracer};
@@ -254,7 +254,7 @@ impl Executables {
     /// The command that opens this system.
     fn command_with_files(&self) -> String {
         let here = std::env::current_dir().unwrap_or_default();
-        let mut command = binary();
+        let mut command = started_name();
         // An archive has the whole project.
         let project = self
             .compose
@@ -325,16 +325,6 @@ impl Executables {
             }
         }
     }
-}
-
-/// The name by which this binary was started, quoted for a shell.
-fn binary() -> String {
-    quoted(
-        &std::env::args_os()
-            .next()
-            .unwrap_or_default()
-            .to_string_lossy(),
-    )
 }
 
 fn check_tracing() -> Result<(), String> {
@@ -571,7 +561,7 @@ impl System for Executables {
 
     fn replay_command(&self) -> String {
         if self.is_recorded {
-            binary()
+            started_name()
         } else {
             self.command_with_files()
         }

@@ -16,7 +16,7 @@ mod world;
 
 pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX, similar_names};
 pub use file::{ScenarioError, ScenarioFile};
-pub use print::{binary_name, cargo_command, permille, quoted};
+pub use print::{binary_name, own_command, permille, quoted, started_name};
 pub use sample::WALL_OFFSET_MS_MAX;
 pub use saved::add_defaults;
 pub use setting::{Setting, Variation};

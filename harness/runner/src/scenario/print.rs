@@ -1,6 +1,7 @@
 //! The text form of a scenario that is printed before a run.
 
 use super::types::{Latency, Scenario};
+use crate::build_info;
 use gamekeeper_reports::rundir::{counted, counts};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -96,13 +97,23 @@ pub fn binary_name() -> String {
     name.map_or_else(String::new, |name| name.to_string_lossy().into_owned())
 }
 
-/// The command that builds and runs this binary in a checkout.
-pub fn cargo_command() -> String {
+/// The name or path by which this binary was started, quoted for a shell.
+pub fn started_name() -> String {
+    let path = std::env::args_os().next().unwrap_or_default();
+    quoted(&path.to_string_lossy())
+}
+
+/// The command that runs this binary again from the current directory. In the workspace that has
+/// built the binary, the command also rebuilds it.
+pub fn own_command() -> String {
+    if !build_info::is_in_own_workspace() {
+        return started_name();
+    }
     let path = std::env::args_os().next().unwrap_or_default();
     let is_example = Path::new(&path)
         .parent()
         .is_some_and(|dir| dir.ends_with("examples"));
     let kind = if is_example { "example" } else { "bin" };
-    let cargo_run = crate::build_info::cargo("run");
+    let cargo_run = build_info::cargo("run");
     format!("{cargo_run} --{kind} {} --", binary_name())
 }
