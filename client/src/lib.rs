@@ -21,8 +21,7 @@
 //! unknown, so the caller must decide whether a retry is safe.
 //!
 //! ```no_run
-//! use gamekeeper_client::{Client, ClientConfig, ClientError};
-//! use gamekeeper_protocol::{Acl, CreateMode, ErrorCode};
+//! use gamekeeper_client::{Acl, Client, ClientConfig, ClientError, CreateMode, ErrorCode};
 //! use gamekeeper_tokio::TokioRuntime;
 //!
 //! #[tokio::main(flavor = "current_thread")]
@@ -59,7 +58,14 @@ mod shared;
 pub mod tap;
 
 pub use address::{Address, Dial};
+pub use bytes::Bytes;
 pub use error::ClientError;
+pub use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
+pub use gamekeeper_protocol::{
+    self as protocol, Acl, CreateMode, ErrorCode, EventType, Id, MultiOp, MultiResult, Request,
+    Response, Stat, WatcherEvent, WriteRequest, perms,
+};
+pub use gamekeeper_runtime::Runtime;
 pub use handle::{Client, InFlight};
 pub use session::{
     ClientConfig, ClientSession, Input, Outcome, Output, Reason, ReceivedEvent, RequestId, Sent,

@@ -6,12 +6,13 @@
 
 use bytes::{Bytes, BytesMut};
 use gamekeeper_client::frame::FrameDecoder;
-use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
-use gamekeeper_protocol::ids::{SessionId, Zxid};
-use gamekeeper_protocol::jute::Record;
-use gamekeeper_protocol::{
-    Acl, ConnectRequest, ConnectResponse, CreateMode, ErrorCode, EventType, ReadRequest,
-    ReplyHeader, Request, RequestHeader, Response, Stat, WatcherEvent, WriteRequest,
+use gamekeeper_client::protocol::jute::Record;
+use gamekeeper_client::protocol::{
+    ConnectRequest, ConnectResponse, ReadRequest, ReplyHeader, RequestHeader,
+};
+use gamekeeper_client::{
+    Acl, Client, ClientConfig, ClientError, CreateMode, ErrorCode, EventType, Output, Request,
+    Response, SessionId, Stat, State, Tap, WatcherEvent, WriteRequest, Zxid,
 };
 use gamekeeper_tokio::TokioRuntime;
 use std::net::SocketAddr;
