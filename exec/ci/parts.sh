@@ -69,6 +69,7 @@ run_examples() {
         KEEP=$reports/examples-fresh-kept survey "example-$example-fresh" exec/ci/examples.sh 500 "$first"
         publish "example-$example-fresh" 'have the expected violation'
     done
+    SCALE=$scale KEEP=$reports/zookeeper-kept step zookeeper-command exec/ci/zookeeper.sh
     step setup-cache exec/ci/setup-cache.sh "$(scaled 20 2)" "$first"
 }
 

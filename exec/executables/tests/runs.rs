@@ -36,6 +36,7 @@ mod samples;
 mod schedules;
 mod setups;
 mod twins;
+mod zookeeper;
 
 use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;

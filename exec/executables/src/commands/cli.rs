@@ -20,6 +20,7 @@ use std::process::ExitCode;
 
 const EXAMPLES: &str =
     "  sim-exec run -- ./my-test                           Run a test under 50 thread schedules
+  sim-exec zookeeper -- python3 worker.py             Test an application that uses ZooKeeper
   sim-exec --system db.toml --seed 0 --intensity 0    Try a system file without faults
   sim-exec --system db.toml sweep --seeds 0..100      Run 100 seeds, and group their failures
   sim-exec --system compose.yaml sweep --seeds 0..20  Do the same with a Compose file
@@ -108,6 +109,14 @@ enum Command {
     /// --env, and its writes stay in the simulator. A run is invalid if the command fails or
     /// deadlocks. Results, run directories and exit codes are those of `sweep`.
     Run(crate::commands::run::Arguments),
+    /// Test an application that uses ZooKeeper, in any language.
+    ///
+    /// Copies of the command connect to three Gamekeeper servers, whose connect string is in
+    /// SIM_SERVERS. The copies are partitioned, paused, killed and restarted, and lose replies. They
+    /// see the current directory, and their writes stay in the simulator. The command must keep
+    /// running, and print operations or assertions. The binary `gamekeeper` must be beside sim-exec or
+    /// on PATH. Results, run directories and exit codes are those of `sweep`.
+    Zookeeper(crate::commands::zookeeper::Arguments),
     /// Try kills, power cuts and disk errors at every place where a server changes its disk.
     ///
     /// The search lists these sites in fault-free runs and in recoveries. Each trial injects a fault
@@ -173,6 +182,7 @@ impl Extension<Executables, Options> for Command {
     fn execute(&self, context: &Context<'_, Executables, Options>) -> anyhow::Result<u8> {
         match self {
             Command::Run(args) => args.run(),
+            Command::Zookeeper(args) => args.run(),
             Command::Explore { options, args } => args.explore(&mut context.open(options, None)?),
             Command::Exec { options, args } => args
                 .exec(&context.open(options, Some(&args.run))?, &args.run)

@@ -29,7 +29,7 @@ const KEPT_VARIABLES: [&str; 12] = [
     "JAVA_HOME",
 ];
 
-/// The user's command, and what it inherits from this process.
+// The user's command, and what it inherits from this process. A doc comment would appear in `--help`.
 #[derive(clap::Args)]
 pub(super) struct Invocation {
     /// Pass this environment variable, in addition to PATH, HOME and the directories of build tools.

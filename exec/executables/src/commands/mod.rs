@@ -12,3 +12,4 @@ pub mod pack;
 mod private;
 pub mod run;
 pub mod system;
+pub mod zookeeper;

@@ -158,6 +158,10 @@ pub enum Theme {
     Races,
     /// Partitions and failures of servers that overlap, and each outlast an election.
     Outages,
+    /// One pause or isolation at a time, which follows a reply and outlasts a lease.
+    Leases,
+    /// Many lost replies, after one early crash of each server.
+    LostReplies,
 }
 
 impl Theme {
@@ -189,6 +193,8 @@ impl Theme {
         let has_any = |kinds: &[FaultKind]| kinds.iter().any(|kind| is_generated(*kind));
         match self {
             Theme::Mixed => true,
+            Theme::Leases => has_any(&[FaultKind::PauseThread, FaultKind::Isolate]),
+            Theme::LostReplies => has_any(&[FaultKind::LostReply]),
             Theme::Races => has_any(&[FaultKind::Stall, FaultKind::SlowCpu]),
             Theme::Durability | Theme::RarePaths => has_any(&[FaultKind::KillAt]),
             Theme::Restarts => has_any(&[FaultKind::Kill, FaultKind::Terminate]),

@@ -15,7 +15,7 @@ use crate::spec::system::{
 };
 use gamekeeper_linux::disk::DiskModel;
 use gamekeeper_linux::inputs::{CHECKOUT_MOUNT, HashedOnLookup, Inputs};
-use gamekeeper_linux::source::Source;
+use gamekeeper_linux::source::{Metadata, Source};
 use gamekeeper_reports::rundir::MachineNames;
 use gamekeeper_runner::plan::FaultKind;
 use gamekeeper_runner::scenario::ScenarioFile;
@@ -183,6 +183,8 @@ pub(super) struct SystemFile {
     /// The directory above this file that machines see at [`CHECKOUT_MOUNT`].
     root: Option<PathBuf>,
     model: Option<String>,
+    #[serde(default)]
+    expects_workload: bool,
     isolation: Option<String>,
     initial_value: Option<Value>,
     #[serde(default)]
@@ -240,6 +242,7 @@ impl SystemFile {
             known: self.known,
             copy: self.copy,
             model: self.model,
+            expects_workload: self.expects_workload,
             isolation: self.isolation,
             initial_value: self.initial_value,
             disk_model: self.disk_model,
@@ -360,6 +363,10 @@ struct Section {
     #[serde(default)]
     files: BTreeMap<String, String>,
     data: Option<Vec<String>>,
+    /// Relative to the system file.
+    directory: Option<PathBuf>,
+    /// Whether the built-in placeholders are replaced, as they are by default.
+    placeholders: Option<bool>,
     leader: Option<String>,
     stops_after: Option<Vec<StopCause>>,
     #[serde(
@@ -391,7 +398,7 @@ impl Section {
             is_exempt: self.faults == Some(false),
             container,
             mounts_system_directory: true,
-            has_built_in_placeholders: true,
+            has_built_in_placeholders: self.placeholders != Some(false),
             entrypoint: self.entrypoint.clone(),
             command: self.command.clone(),
             setup: self.setup.clone(),
@@ -400,10 +407,33 @@ impl Section {
             files: self.files.clone(),
             leader: self.leader.clone(),
             data,
+            directory: self.real_directory(system)?,
             stops_after: self.stops_after.clone(),
             wait: self.wait,
             ..MachineSpec::default()
         })
+    }
+
+    /// Resolves the key `directory` to a canonical path.
+    fn real_directory(&self, system: &SystemSpec) -> Result<Option<String>, String> {
+        let Some(path) = &self.directory else {
+            return Ok(None);
+        };
+        let explain = |problem: &str| format!("`directory`: {}: {problem}", path.display());
+        if self.image.is_some() {
+            return Err(explain("an image hides the host's files; use `copy`"));
+        }
+        let source = system.source();
+        let real = source
+            .canonicalize(&system.directory().join(path))
+            .map_err(|error| explain(&format!("{error}; the path is relative to this file")))?;
+        if !matches!(source.metadata(&real), Ok(Metadata::Directory { .. })) {
+            return Err(explain("not a directory"));
+        }
+        let text = real
+            .to_str()
+            .ok_or_else(|| explain("not UTF-8; rename it"))?;
+        Ok(Some(text.into()))
     }
 
     /// Returns the name of each machine, if it has one.
@@ -485,6 +515,11 @@ impl Section {
         }) && self.image.is_none()
         {
             format!("`data`: `{path}` would hide the directory of this file; choose another path")
+        } else if let Some(path) = machine.data.iter().find(|path| {
+            let mut real = machine.directory.iter();
+            real.any(|real| Path::new(real).starts_with(path))
+        }) {
+            format!("`data`: `{path}` would hide `directory`; choose another path")
         } else if let Some(path) = self.files.keys().find(|path| !is_plain(path)) {
             format!("`files`: `{path}` must name a file, without `..`")
         } else if let Err(error) = pattern {

@@ -13,7 +13,7 @@ use gamekeeper_linux::vfs::{FileSystem, InstallError, Installer, Media};
 use gamekeeper_tracee::{Cpu, libvoidstar};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -60,6 +60,8 @@ struct RealMount {
     view: View,
     /// Set for the entry of a temporary directory that contains the checkout.
     is_unlisted: bool,
+    /// Whether the machine may change its own copy, which is in memory.
+    is_writable: bool,
 }
 
 impl RealMount {
@@ -69,6 +71,7 @@ impl RealMount {
             at: at.into(),
             view,
             is_unlisted: false,
+            is_writable: false,
         }
     }
 }
@@ -176,6 +179,13 @@ impl Image {
                 CHECKOUT_MOUNT.as_ref(),
                 view,
             ));
+        }
+        // The root directory has the machine's own mounts, and stays read-only.
+        if let Some(directory) = node.directory.as_deref().filter(|path| *path != "/") {
+            real.push(RealMount {
+                is_writable: true,
+                ..RealMount::new(directory.as_ref(), directory.as_ref(), view)
+            });
         }
         for path in &system.copy {
             let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
@@ -328,7 +338,7 @@ impl Image {
     }
 
     fn install_real(&self, fs: Installer<'_>, real: &RealMount) -> Result<()> {
-        let volume = if self.is_test {
+        let volume = if self.is_test || real.is_writable {
             Volume::Memory
         } else {
             Volume::Host
@@ -563,7 +573,8 @@ fn install_system_text(fs: Installer<'_>, path: &str, text: &[u8]) -> Result<()>
 ///
 /// * the system file, or the directory of its test;
 /// * a file named in a command, a setting, the environment or the contents of `node.files`;
-/// * a directory on a search path such as `PATH`, or in any variable of a test, such as `HOME`.
+/// * a directory on a search path such as `PATH`, or in any variable of a test, such as `HOME`;
+/// * the machine's `directory`, or anything that the command or the environment of such a machine names.
 fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     let settings = Vec::from_iter(system.settings.values().flatten().map(setting_text));
     let command = node.main_command();
@@ -594,7 +605,14 @@ fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
         .filter(|(name, _)| system.is_test || name.ends_with("PATH"))
         .flat_map(|(_, value)| value.split(':'))
         .map(Path::new);
+    let named = paths_named_with_directory(node);
     let needed = files
+        .chain(
+            named
+                .iter()
+                .map(PathBuf::as_path)
+                .filter(|path| may_be(path, |_| true)),
+        )
         .chain(
             directories.filter(|path| may_be(path, |it| matches!(it, Metadata::Directory { .. }))),
         )
@@ -610,5 +628,32 @@ fn hidden_inputs(system: &SystemSpec, node: &MachineSpec) -> BTreeSet<PathBuf> {
     needed
         .filter_map(|path| path.ancestors().find(is_hidden))
         .map(PathBuf::from)
+        .collect()
+}
+
+/// Returns the `directory` of a machine, and each argument or variable as a path from there. A path
+/// may contain spaces, or be part of a list or an option.
+fn paths_named_with_directory(node: &MachineSpec) -> Vec<PathBuf> {
+    let Some(directory) = &node.directory else {
+        return Vec::new();
+    };
+    let resolve = |word: &str| {
+        let mut path = PathBuf::from(directory);
+        for component in Path::new(word).components() {
+            match component {
+                Component::ParentDir => _ = path.pop(),
+                // A class path may end with a wildcard.
+                Component::Normal(name) if name == "*" => {}
+                other => path.push(other),
+            }
+        }
+        path
+    };
+    let command = node.main_command();
+    let texts = command.texts().iter().chain(node.env.values());
+    texts
+        .flat_map(|text| text.split([':', '=']).chain([text.as_str()]))
+        .chain(["."])
+        .map(resolve)
         .collect()
 }

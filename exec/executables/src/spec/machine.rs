@@ -50,8 +50,10 @@ pub struct MachineSpec {
     pub env: BTreeMap<String, String>,
     /// The contents of files, by path.
     pub files: BTreeMap<String, String>,
-    /// The directories on the simulated disk. The first is the working directory.
+    /// The directories on the simulated disk. Relative paths of files refer to the first.
     pub data: Vec<String>,
+    /// A real directory in which the commands start. The machine's writes to it stay in memory.
+    pub directory: Option<String>,
     /// For a server: a regular expression for the line that it prints when it becomes the leader.
     pub leader: Option<String>,
     /// For a server: what replaces the default of [`Self::stop_causes`].
@@ -82,6 +84,10 @@ impl MachineSpec {
             .clone()
             .or_else(of_image)
             .filter(|it| !it.is_empty())
+    }
+
+    pub fn working_directory(&self) -> &str {
+        self.directory.as_ref().unwrap_or(&self.data[0])
     }
 
     pub fn has_restart_policy(&self) -> bool {

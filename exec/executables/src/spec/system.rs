@@ -70,6 +70,8 @@ pub struct SystemSpec {
     pub copy: Vec<PathBuf>,
     /// The name of the model that the history is checked against.
     pub model: Option<String>,
+    /// Whether a run must have operations or assertions, and a steady workload must resume.
+    pub expects_workload: bool,
     /// The name of the isolation level of the model `list-append`.
     pub isolation: Option<String>,
     /// The initial value of every object of the model.

@@ -48,9 +48,13 @@ pub(super) fn generate(spec: &SystemSpec, launch: &Launch) -> String {
             patterns.push(pattern(&path));
         }
     }
+    let mut command = node.main_command().to_script();
+    if let Some(directory) = &node.directory {
+        command = format!("cd {} || exit; {command}", quoted(directory));
+    }
     let mut script = HEADER.to_string();
     for (name, value) in [
-        ("command", &node.main_command().to_script()),
+        ("command", &command),
         ("directory", &data[0]),
         ("path_pattern", &patterns.join("|")),
         ("system_pattern", &pattern(&spec.mounted_directory())),

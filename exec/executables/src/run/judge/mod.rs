@@ -5,6 +5,7 @@ mod causes;
 mod crashes;
 pub mod evidence;
 mod known;
+mod workload;
 
 pub use broadcast::{blame_broadcast, may_lack_broadcast};
 pub use causes::Circumstances;
@@ -241,6 +242,11 @@ impl<'a> Judge<'a> {
 
     pub fn record_setup_end(&mut self, now_ns: u64) {
         self.setup_ns = now_ns;
+    }
+
+    /// When the warm-up began.
+    pub fn setup_ns(&self) -> u64 {
+        self.setup_ns
     }
 
     pub fn record_recovery(&mut self, has_recovered: bool) {
@@ -538,7 +544,7 @@ impl<'a> Judge<'a> {
         self.assertions.add_to(outcome);
         outcome.unchecked = self.unchecked_properties(members, outcome);
         outcome.notes.extend(self.notes.iter().cloned());
-        outcome.notes.extend(self.describe_weak_checks(outcome));
+        workload::examine(self.spec, &self.history, outcome);
         if !faults.have_begun() {
             outcome.notes.extend(self.suggest_processor(outcome));
         }
@@ -627,34 +633,6 @@ impl<'a> Judge<'a> {
         .any(|it| it == property);
         (is_of_program && self.may_lack_cpu_feature && self.spec.cpu == Cpu::V2)
             .then(|| processor::ADVICE.into())
-    }
-
-    /// Returns a note for a valid run in which no workload has checked anything.
-    fn describe_weak_checks(&self, outcome: &Outcome) -> Option<String> {
-        let has_asserted = outcome.assertions.values().any(|it| {
-            it.reached > 0
-                && matches!(
-                    it.kind,
-                    AssertionKind::Always | AssertionKind::AlwaysOrUnreachable
-                )
-        });
-        let spec = self.spec;
-        if !spec.advice.notes_weak_checks
-            || outcome.verdict != Verdict::Valid
-            || has_asserted
-            || !self.history.is_empty()
-            || spec.has(Role::Check)
-        {
-            return None;
-        }
-        let checked = if spec.has_templates || spec.has(Role::Client) {
-            "crashes, health and exit codes"
-        } else {
-            "crashes and health"
-        };
-        Some(format!(
-            "only {checked} were checked; to check more, let a workload print a history or assertions"
-        ))
     }
 
     /// Returns the enabled properties that this run has had no occasion to check.

@@ -140,6 +140,10 @@ pub(super) fn note_unserved(conductor: &mut Conductor) {
     let has_promise = !conductor.spec.voters.is_empty();
     let mut voters = conductor.spec.voters.clone();
     if !has_promise {
+        // The copies of an application wait for each other's locks, and are no quorum.
+        if conductor.spec.expects_workload {
+            return;
+        }
         voters.extend(conductor.supervisor.servers().map(|it| it.server_id()));
     }
     let history = conductor.judge.history();

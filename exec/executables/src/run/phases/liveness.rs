@@ -377,6 +377,8 @@ impl Liveness {
                 records.push(format!("{name} has printed no operation since its restart; if its workload has ended, let it read after every start").into());
             } else if activity.in_flight > 0 && activity.printed_ns < self.scope.since_ns {
                 records.push(format!("{name} has waited since then").into());
+            } else if activity.in_flight == 0 && must_resume(conductor) {
+                records.push(format!("{name} has begun no operation since then, although the workload was steady before the faults; if it ends on purpose, let it keep reading").into());
             }
         }
         records.extend(
@@ -563,6 +565,19 @@ pub(super) fn may_be_unavailable(conductor: &Conductor) -> bool {
     lost.count() > conductor.scenario.cluster.tolerated().into()
 }
 
+/// True if the system expects a workload, and an operation has succeeded late in the warm-up. Such a
+/// workload does not merely react to faults, so if it falls silent, it is stuck between two operations.
+fn must_resume(conductor: &Conductor) -> bool {
+    let warmup_ns = conductor.scenario.phases.warmup_ms * NS_PER_MS;
+    let end_ns = conductor.judge.setup_ns() + warmup_ns;
+    let late_ns = end_ns - warmup_ns / 2..end_ns;
+    let mut answers_ns = conductor.judge.history().answer_times_ns();
+    conductor.spec.expects_workload
+        && answers_ns
+            .find(|at_ns| *at_ns >= late_ns.start)
+            .is_some_and(|at_ns| at_ns < late_ns.end)
+}
+
 /// Returns the time and the machine of the latest attempt, among the selected machines that still wait
 /// for a success. An operation in flight is an attempt now. A client also attempts by
 /// connecting, because many workloads print an operation only once they are connected.
@@ -576,6 +591,13 @@ fn last_attempt<'c>(
         let connected_ns = machine.activity().connected_ns.filter(|_| is_client);
         match conductor.judge.history().activity(&machine.name) {
             _ if is_client && member.has_ended => None,
+            Some(_) if must_resume(conductor) => Some(conductor.now_ns()),
+            // A standby may have nothing to print after its restart.
+            Some(activity)
+                if activity.start != machine.starts() && conductor.spec.expects_workload =>
+            {
+                None
+            }
             // A server that prints the history may hang before it has opened its store.
             Some(it) if it.start != machine.starts() && member.is_server() => {
                 Some(conductor.now_ns())

@@ -23,7 +23,10 @@ fn is_chosen(scenario: &Scenario<Settings>, name: &str, permille: u64) -> bool {
 
 /// False for the themes that need their servers to stay up, or their crash point to stay armed.
 fn tolerates_restarts(theme: Theme) -> bool {
-    !matches!(theme, Theme::Races | Theme::Timeouts | Theme::RarePaths)
+    !matches!(
+        theme,
+        Theme::Races | Theme::Timeouts | Theme::RarePaths | Theme::Leases | Theme::LostReplies
+    )
 }
 
 /// True if the faults begin with a clean restart of all servers.

@@ -10,6 +10,7 @@ mod races;
 mod replies;
 mod restarts;
 pub mod schedule;
+mod sessions;
 mod splits;
 mod timeouts;
 mod turns;
@@ -47,6 +48,9 @@ pub fn adjust_phases(scenario: &mut Scenario<Settings>, spec: &SystemSpec) {
     let phases = &mut scenario.phases;
     match scenario.settings.theme {
         Theme::Timeouts => phases.faults_ms = phases.faults_ms.max(timeouts::phase_ms(spec)),
+        Theme::Leases if scenario.intensity_permille > 0 => {
+            phases.faults_ms = phases.faults_ms.max(sessions::leases_phase_ms(spec));
+        }
         Theme::Outages if scenario.intensity_permille > 0 => {
             phases.faults_ms = phases.faults_ms.max(outages::phase_ms(spec));
         }
@@ -73,7 +77,7 @@ pub fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Planned
     plan
 }
 
-/// Generates all faults except those that wait for a reply.
+/// Generates all faults except those that most themes add at replies.
 fn generate_theme(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<PlannedFault> {
     let rng = fork(scenario.seed, "executables");
     let mut planner = Planner {
@@ -99,6 +103,8 @@ fn generate_theme(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<Plann
         Theme::Outages => outages::generate(&mut planner),
         Theme::Network => planner.network(),
         Theme::Races => races::generate(&mut planner),
+        Theme::Leases => return planner.finish_alone(sessions::expire_leases),
+        Theme::LostReplies => return planner.finish_alone(sessions::lose_replies),
     }
     corruption::generate(&mut planner);
     disks::last_power_cut(&mut planner);
@@ -145,6 +151,13 @@ impl Planner<'_> {
         if let Some(added) = self.plan.get_mut(index) {
             added.trigger = Some(trigger);
         }
+    }
+
+    /// Completes the plan of a theme that no other faults accompany.
+    fn finish_alone(mut self, generate: fn(&mut Planner)) -> Vec<PlannedFault> {
+        generate(&mut self);
+        actions::generate(&mut self);
+        self.plan
     }
 
     fn end_ms(&self) -> u64 {

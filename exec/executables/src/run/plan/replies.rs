@@ -35,13 +35,18 @@ const CRASH_GAP_MS_MIN: u64 = 3_000;
 /// The number of replies at which the shrinker tries a fault.
 const SHRINK_ATTEMPTS: u64 = 16;
 
-/// False for the themes that need a steady workload to reach the states at which they aim.
+/// False for the themes that need a steady workload to reach the states at which they aim, and for
+/// those that generate their own faults at replies.
 fn has_replies(scenario: &Scenario<Settings>, spec: &SystemSpec) -> bool {
     spec.has_network()
         && scenario.intensity_permille > 0
         && !matches!(
             scenario.settings.theme,
-            Theme::Durability | Theme::RarePaths | Theme::Outages
+            Theme::Durability
+                | Theme::RarePaths
+                | Theme::Outages
+                | Theme::Leases
+                | Theme::LostReplies
         )
 }
 
@@ -82,11 +87,7 @@ pub(super) fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<
         plan: Vec::new(),
     };
     let mean_ms = planner.end_ms() / FAULTS_PER_RUN;
-    planner.repeat(mean_ms, |planner, at_ms| {
-        let trigger = sample_trigger(planner, EventKind::SentSampledReply);
-        planner.add_triggered(at_ms, 0, Fault::LostReply {}, trigger);
-        0
-    });
+    add_lost_replies(&mut planner, mean_ms);
     // Races need concurrent requests.
     let mut at_ms = match scenario.settings.theme {
         Theme::Races => theme_end_ms(scenario, spec),
@@ -112,6 +113,14 @@ pub(super) fn generate(scenario: &Scenario<Settings>, spec: &SystemSpec) -> Vec<
         add_crashes(&mut planner, mean_ms.max(CRASH_GAP_MS_MIN));
     }
     planner.plan
+}
+
+pub(super) fn add_lost_replies(planner: &mut Planner, mean_ms: u64) {
+    planner.repeat(mean_ms, |planner, at_ms| {
+        let trigger = sample_trigger(planner, EventKind::SentSampledReply);
+        planner.add_triggered(at_ms, 0, Fault::LostReply {}, trigger);
+        0
+    });
 }
 
 /// Crashes senders after the first write of a reply, and receivers before they can act on one.
@@ -145,7 +154,7 @@ fn sample_pause_ms(planner: &mut Planner) -> u64 {
     base_ms * planner.rng.range(percent.0, percent.1) / 100 + 1
 }
 
-fn sample_trigger(planner: &mut Planner, event: EventKind) -> Trigger {
+pub(super) fn sample_trigger(planner: &mut Planner, event: EventKind) -> Trigger {
     Trigger {
         nth: planner.rng.range(1, NTH_MAX),
         ..Trigger::on(event)

@@ -164,7 +164,7 @@ impl Member {
     /// machine must be up. An error is one line.
     pub fn start(&self, job: Job, command: &Command) -> Result<(), String> {
         let kernel = self.machine.kernel().expect("the machine is up");
-        job.start(&kernel, command, &self.env, &self.spec.data[0])
+        job.start(&kernel, command, &self.env, self.spec.working_directory())
     }
 
     /// Kills the processes of a job, if there are any.

@@ -199,7 +199,7 @@ impl Supervisor {
             let mut env = member.env.clone();
             env.retain(|entry| entry.split('=').next() != Some(FAULTS_END));
             let command = Command::Shell(script.into());
-            Job::Main.start(&kernel, &command, &env, &member.spec.data[0])?;
+            Job::Main.start(&kernel, &command, &env, member.spec.working_directory())?;
         } else {
             member.start(Job::Main, &member.spec.main_command())?;
         }
