@@ -5,7 +5,7 @@
 #   packaging/release.sh STEP...    only these steps:
 #
 #   check       verify that Cargo.toml, the chart, the changelog and $TAG (if set) have one version
-#   train       profile an instrumented server, so that a `build` in the same command is
+#   train       profile instrumented binaries, so that a `build` or `sim-build` in the same command is
 #               profile-guided; needs python3 and `rustup component add llvm-tools`
 #   build       build static `gamekeeper` and `zkcli` binaries; needs cc and glibc 2.34 or later
 #   archive     pack the binaries with the installer
@@ -14,6 +14,13 @@
 #   checksums   write SHA256SUMS
 #   image       build the image REPOSITORY:VERSION; needs docker, podman or buildah
 #   push        push that image
+#
+# The simulator `sim` has its own artifacts:
+#
+#   sim          the next three steps
+#   sim-build    build `sim`, which links the C library dynamically
+#   sim-archive  pack the binary with the scenarios and the documentation; needs perl
+#   sim-deb      build a Debian package of the same files
 #
 # `sim-exec` has its own artifacts, for x86-64. These steps do not compile the server:
 #
@@ -54,6 +61,7 @@ export GAMEKEEPER_REVISION=${GAMEKEEPER_REVISION:-$(git rev-parse --short=12 HEA
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 PATH=$PATH:$target/tools/bin
 profile_flag=
+sim_profile_flag=
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -73,6 +81,7 @@ step_check() {
 }
 
 server_options=(--profile "$profile" -p gamekeeper -p gamekeeper-cli)
+sim_options=(--profile "$profile" -p gamekeeper-sim --bin sim)
 
 # SERVER
 run_workloads() {
@@ -82,8 +91,17 @@ run_workloads() {
   bench/train.py "$1" "$zkbench"
 }
 
-# Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
-step_train() { train "$target/instrumented" run_workloads "${server_options[@]}" --bin gamekeeper; }
+has_step() { [[ " ${steps[*]} " == *" $1 "* ]]; }
+
+step_train() {
+  if has_step sim || has_step sim-build; then
+    train "$target/instrumented-sim" sweep_for_training "${sim_options[@]}"
+    sim_profile_flag=$profile_flag profile_flag=
+    has_step build || return 0
+  fi
+  # Not static: instrumentation keeps unused functions, and some need symbol versions that only the shared glibc has.
+  train "$target/instrumented" run_workloads "${server_options[@]}" --bin gamekeeper
+}
 
 step_build() {
   local server=$target/$triple/$profile_directory/gamekeeper guidance=profile-guided changes
@@ -201,6 +219,77 @@ step_image() { build_image packaging/Dockerfile "$repository"; }
 
 step_push() { "${ENGINE:-docker}" push "$repository:$version"; }
 
+# BUILD_STEP DIRECTORY BINARY...
+install_binaries() {
+  local binary
+  for binary in "${@:3}"; do
+    [ -x "$binary" ] || fail "$binary not found: run the step \`$1\`, or set BINARIES"
+    [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
+    install -D -t "$2" "$binary"
+  done
+}
+
+# DIRECTORY PATH...: copies the files of the repository that are below these paths.
+install_tracked() {
+  local file
+  git ls-files "${@:2}" |
+    while read -r file; do
+      install -D -m "$([ -x "$file" ] && echo 755 || echo 644)" "$file" "$1/$file"
+    done
+}
+
+# DIRECTORY README: copies the book. The files to which it may link must be in the directory already.
+install_documents() {
+  install -D -m 644 -t "$1" "$2" CHANGELOG.md
+  install_tracked "$1" docs
+  # Replace each link to a file that is not shipped with the link's text. Code spans contain no links.
+  find "$1" -name '*.md' -exec perl -0777 -pi -e '
+    my $dir = $ARGV =~ s|[^/]*\z||r;
+    s{`[^`\n]*`(*SKIP)(*FAIL)|!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
+}
+
+# BINARY...: prints the Debian packages that these dynamically linked binaries need.
+print_dependencies() {
+  echo "libc6 (>= $(readelf --version-info "$@" | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)), libgcc-s1"
+}
+
+# Like `sim-exec`, the binary cannot be static.
+step_sim-build() { with_flags "${sim_profile_flag:+"'$sim_profile_flag'"}" cargo build "${sim_options[@]}"; }
+
+# BINARY_DIRECTORY DATA_DIRECTORY DOCUMENT_DIRECTORY
+install_sim() {
+  install_binaries sim-build "$1" "$binaries/sim"
+  install_tracked "$2" 'scenarios/*.toml'
+  install_documents "$3" packaging/sim/README.txt
+}
+
+step_sim-archive() {
+  local name=gamekeeper-sim-$version-linux-${triple%%-*}
+  install_sim "$work/$name/bin" "$work/$name" "$work/$name"
+  print_licences -p gamekeeper-sim > "$work/$name/LICENSES"
+  pack_archive "$name"
+}
+
+step_sim-deb() {
+  local root=$work/sim-deb
+  # Minimal images do not install /usr/share/doc, so the scenarios are elsewhere.
+  install_sim "$root/usr/bin" "$root/usr/share/gamekeeper-sim" "$root/usr/share/doc/gamekeeper-sim"
+  print_licences -p gamekeeper-sim > "$root/usr/share/doc/gamekeeper-sim/copyright"
+  pack_deb gamekeeper-sim "$root" << END
+Depends: $(print_dependencies "$root/usr/bin/sim")
+Section: devel
+Description: deterministic simulator of a Gamekeeper ensemble
+ sim runs the ZooKeeper-compatible server Gamekeeper and its clients under
+ simulated faults, checks the run, and replays any failure from its seed.
+END
+}
+
+step_sim() {
+  step_sim-build
+  step_sim-archive
+  step_sim-deb
+}
+
 sim_exec_packages=(-p gamekeeper-executables -p gamekeeper-linearizability)
 
 # The binaries cannot be static, because madsim finds the C library's functions with dlsym.
@@ -211,23 +300,12 @@ step_sim-exec-build() {
 
 # BINARY_DIRECTORY DOCUMENT_DIRECTORY
 install_sim_exec() {
-  local directory binary file
+  local directory
   directory=${prebuilt:-$(ci/steps/cargo-output.sh profile "$profile")}
-  for binary in "$directory"/{sim-exec,histcheck}; do
-    [ -x "$binary" ] || fail "$binary not found: run the step \`sim-exec-build\`, or set BINARIES"
-    [[ $("$binary" --version) == *" $version"* ]] || fail "$binary is not version $version"
-    install -D -t "$1" "$binary"
-  done
+  install_binaries sim-exec-build "$1" "$directory"/{sim-exec,histcheck}
   install -t "$1" exec/packaging/sim-ci
-  install -D -m 644 -t "$2" exec/packaging/README.txt CHANGELOG.md
-  git ls-files docs exec/examples exec/packaging/sweep.yml .github/actions/sweep |
-    while read -r file; do
-      install -D -m "$([ -x "$file" ] && echo 755 || echo 644)" "$file" "$2/$file"
-    done
-  # Replace each link to a file that is not shipped with the link's text. Code spans contain no links.
-  find "$2" -name '*.md' -exec perl -0777 -pi -e '
-    my $dir = $ARGV =~ s|[^/]*\z||r;
-    s{`[^`\n]*`(*SKIP)(*FAIL)|!?\[([^][]*)\]\(([^):#\s]+)(#[^)]*)?\)}{-e "$dir$2" ? $& : $1}ge' {} +
+  install_tracked "$2" exec/examples exec/packaging/sweep.yml .github/actions/sweep
+  install_documents "$2" exec/packaging/README.txt
 }
 
 step_sim-exec-archive() {
@@ -238,12 +316,12 @@ step_sim-exec-archive() {
 }
 
 step_sim-exec-deb() {
-  local root=$work/sim-exec-deb glibc
+  local root=$work/sim-exec-deb
   install_sim_exec "$root/usr/bin" "$root/usr/share/doc/gamekeeper-sim-exec"
   print_licences "${sim_exec_packages[@]}" > "$root/usr/share/doc/gamekeeper-sim-exec/copyright"
-  glibc=$(readelf --version-info "$root"/usr/bin/{sim-exec,histcheck} | grep -oP 'GLIBC_\K[0-9.]+' | sort -V | tail -n 1)
   pack_deb gamekeeper-sim-exec "$root" << END
-Depends: libc6 (>= $glibc), libgcc-s1
+Depends: $(print_dependencies "$root"/usr/bin/{sim-exec,histcheck})
+Suggests: gamekeeper
 Section: devel
 Description: deterministic simulation testing for unmodified executables
  sim-exec runs Linux executables under simulated partitions, crashes and disk
@@ -263,10 +341,11 @@ step_sim-exec-image() { build_image exec/packaging/Dockerfile "$repository-sim-e
 step_sim-exec-push() { "${ENGINE:-docker}" push "$repository-sim-exec:$version"; }
 
 if [ $# = 0 ]; then
-  set -- check build archive deb chart
+  set -- check build archive deb chart sim
   [ "$(uname -m)" != x86_64 ] || set -- "$@" sim-exec
   set -- "$@" checksums
 fi
+steps=("$@")
 for step; do
   declare -F "step_$step" > /dev/null || fail "unknown step \`$step\`: the steps are listed at the top of this script"
 done

@@ -36,7 +36,25 @@ jobs:
           name: artifacts-${{ matrix.architecture }}
           path: target/artifacts
 
-  # The binaries link the C library dynamically, so they are built on the oldest supported system.
+  # The simulators link the C library dynamically, so they are built on the oldest supported system.
+  sim:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    container: rust:1.100-bookworm
+    steps:
+      - uses: actions/checkout@v6
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE" && rustup component add llvm-tools
+      - uses: Swatinem/rust-cache@v2
+      - run: packaging/release.sh check train sim
+      - run: ci/packages/sim.sh target/artifacts
+      - uses: actions/upload-artifact@v7
+        with:
+          name: artifacts-sim-${{ matrix.runner }}
+          path: target/artifacts
+
   sim-exec:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -78,7 +96,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: [build, image]
+    needs: [build, sim, image]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

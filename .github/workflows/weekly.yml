@@ -51,7 +51,7 @@ jobs:
           - parts: clusters
           - parts: panel
           # Packages
-          - parts: image tutorial alerts
+          - parts: image tutorial sim-package alerts
           - parts: tests
           - parts: crate rustdoc advisories
     runs-on: ubuntu-latest

@@ -34,6 +34,9 @@ run_tutorial() {
     step tutorial exec/ci/packages.sh
 }
 
+part sim-package "Run, replay and sweep with the archive and the Debian package of sim"
+run_sim-package() { step sim-package ci/packages/sim.sh; }
+
 part alerts "Test the alert rules, and check the copy that the Helm chart installs"
 check_chart_alerts() {
     with_tools helm template packaging/helm/gamekeeper --values ci/packages/chart-values.yaml \

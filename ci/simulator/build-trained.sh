@@ -27,13 +27,5 @@ directory=$(ci/steps/cargo-output.sh target)/builds/instrumented
 # Both builds need the same settings, because those are part of the symbols by which the profile names functions.
 options=(--profile checked --config 'profile.checked.lto="fat"' --bin sim)
 
-sweep() {
-    local code=0
-    rm -rf "$directory/runs"
-    "$1" sweep --seeds "$first..$((first + 60))" --out "$directory/runs" >&2 || code=$?
-    # A seed trains the compiler whatever its verdict is.
-    [[ $code = [013] ]] || fail "the training sweep has ended with exit code $code"
-}
-
-train "$directory" sweep "${options[@]}"
+train "$directory" sweep_for_training "${options[@]}"
 with_flags "'$profile_flag'" ci/steps/cargo-output.sh executable build "${options[@]}"

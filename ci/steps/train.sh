@@ -36,3 +36,12 @@ train() {
     # shellcheck disable=SC2034 # The caller reads it.
     profile_flag=-Cprofile-use=$directory/merged.profdata
 }
+
+# SIM: the WORKLOAD of `train` for the simulator. Sweeps 60 seeds from `first`, or else from 0.
+sweep_for_training() {
+    local code=0 from=${first:-0}
+    rm -rf "$directory/runs"
+    "$1" sweep --seeds "$from..$((from + 60))" --out "$directory/runs" >&2 || code=$?
+    # A seed trains the compiler whatever its verdict is.
+    [[ $code = [013] ]] || fail "the training sweep has ended with exit code $code"
+}
