@@ -1,7 +1,8 @@
 //! The random faults of a scenario whose file has no `plan`.
 
+use super::sample::params;
 use super::types::{Kind, Scenario};
-use super::{episode, params, profile};
+use super::{episode, profile};
 use gamekeeper_runner::plan::PlannedFault;
 
 pub(crate) fn generate_plan(scenario: &Scenario) -> Vec<PlannedFault> {
