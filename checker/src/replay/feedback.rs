@@ -72,7 +72,7 @@ pub fn find_rejected_bug(replay: &Replay<'_, '_>) -> Option<Box<Violation>> {
 }
 
 /// Builds the verdict for a mismatch that the search has neither avoided nor confirmed.
-fn undecided(mismatch: &Violation) -> Verdict {
+pub fn undecided(mismatch: &Violation) -> Verdict {
     let record = mismatch.records.last().map_or(0, |(index, _)| index + 1);
     Verdict::Unknown(format!(
         "{POSSIBLE_VIOLATION} {} {} at record {record} ({}): the search reached its limit before it had tried every order",

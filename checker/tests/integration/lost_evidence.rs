@@ -129,6 +129,14 @@ fn creates_with_a_shared_prefix_take_few_steps() {
     assert!(steps < 2000, "{steps}");
 }
 
+/// Every order that explains this history needs a zxid that the search omits from its sample.
+#[test]
+fn failure_of_the_sampled_zxids_is_no_violation() {
+    let history = read(&include_bytes!("../searches/omitted-zxid.jsonl")[..]).unwrap();
+    let verdict = check_verified(&history, &with_tries(TRIES_MAX));
+    assert_eq!(verdict.word(), "valid", "{verdict}");
+}
+
 #[test]
 fn valid_history_stays_valid_without_some_responses_and_reads() {
     let mut wrong = Vec::new();

@@ -5,8 +5,8 @@
 //! once undecided or wrong.
 
 use crate::{handwritten, op};
-use gamekeeper_checker::check_verified;
 use gamekeeper_checker::history::*;
+use gamekeeper_checker::{POSSIBLE_VIOLATION, check_verified};
 use handwritten::*;
 
 fn verdict(lines: &[Line]) -> &'static str {
@@ -308,4 +308,40 @@ fn logs_are_advised_for_both_servers() {
         assert_eq!(verdict.word(), "unknown");
         assert!(verdict.to_string().contains("--log"), "{verdict}");
     }
+}
+
+fn acl_change(session: i64) -> Line {
+    let acl = [Acl::new(31, "world", "anyone")];
+    unacked(session, op::set_acl("/a", &acl, -1))
+}
+
+fn aversion_at(zxid: i64, aversion: i32) -> Line {
+    exists(99, (5000, 5001), "/a", zxid, Ok(Stat { aversion, ..A0 }))
+}
+
+/// Only the reply to a setWatches shows how far the first epoch got.
+#[test]
+fn unacked_write_may_follow_the_zxid_of_set_watches() {
+    let done = SessionEvent::SetWatchesDone { zxid: 1000 };
+    let lines = [
+        connected(2, 0, 30_000),
+        session_event(2, 1, done),
+        acl_change(50),
+        aversion_at(1 << 32, 1),
+    ];
+    assert_eq!(verdict(&lines), "valid");
+}
+
+/// Only the order of the three changes matters, and not which of a million zxids they have.
+#[test]
+fn violation_after_a_large_gap_takes_few_tries() {
+    let mut lines = Vec::from_iter((1..=3).map(acl_change));
+    lines.push(aversion_at(1_000_000, 4));
+    let history = history(start(), &lines);
+    let verdict_within = |tries_max| check_verified(&history, &with_tries(tries_max));
+    let verdict = verdict_within(20_000);
+    assert_eq!(verdict.word(), "invalid", "{verdict}");
+    // A budget that suffices only for the sample of the zxids proves nothing.
+    let cited = format!("{POSSIBLE_VIOLATION} P17");
+    assert!((4..12).any(|power| verdict_within(1 << power).to_string().contains(&cited)));
 }

@@ -3,13 +3,13 @@
 
 use super::free_zxids::Window;
 use super::needed_changes::{needed_changes, number_of};
-use super::{Conflict, Search};
+use super::{Conflict, Omitted, Search};
 use crate::history::{ErrorCode, EventType, Op, Value};
 use crate::model::{Diff, NO_PATH};
 use crate::replay::apply::{ItemKind, Mismatch};
 use crate::replay::candidates::CandidateIndex;
 use crate::replay::causes::Reach;
-use crate::replay::changes::{Change, causes, creates_ephemeral, may_create_name};
+use crate::replay::changes::{Aspect, Change, causes, creates_ephemeral, may_create_name};
 use crate::replay::observations::Observation;
 use crate::replay::requirements::{Influences, Requirement};
 use std::cmp::Reverse;
@@ -24,13 +24,14 @@ struct Provider {
 impl Search<'_, '_, '_> {
     /// Returns the pairs of a candidate and a zxid that could explain a mismatch at zxid `place`,
     /// with the most likely pair last. Candidates that occupy a zxid needed here are added to
-    /// `conflict`.
+    /// `conflict`, and the zxids that are not listed to `omitted`.
     pub(super) fn alternatives(
         &mut self,
         place: i64,
         item: ItemKind,
         why: &Mismatch,
         conflict: &mut Conflict,
+        omitted: &mut Omitted,
     ) -> Vec<(CandidateIndex, i64)> {
         let mut alternatives = Vec::new();
         let mut blockers = Vec::new();
@@ -44,7 +45,14 @@ impl Search<'_, '_, '_> {
         };
         let mut rivals = Vec::new();
         for Provider { number, floor } in self.candidates_for(place, item, why) {
-            self.places(number, floor, bound, &mut alternatives, &mut blockers);
+            self.places(
+                number,
+                floor,
+                bound,
+                &mut alternatives,
+                &mut blockers,
+                omitted,
+            );
             rivals.push(number);
         }
         if self.attempt.is_guided {
@@ -72,6 +80,9 @@ impl Search<'_, '_, '_> {
                     }
                     continue;
                 }
+                if candidate.fits(place) {
+                    conflict.rivals.push(number);
+                }
                 let (after, before) = self.among_siblings(number);
                 if place <= after || place >= before {
                     blockers.extend(self.placed_siblings(number));
@@ -86,6 +97,11 @@ impl Search<'_, '_, '_> {
             self.select_by_trial(&mut alternatives, &rivals, (place, item), why);
         }
         conflict.holders.append(&mut blockers);
+        rivals.retain(|&number| {
+            let candidate = self.replay.candidate(number);
+            candidate.assigned.is_none() && candidate.low < bound
+        });
+        conflict.rivals.append(&mut rivals);
         alternatives
     }
 
@@ -98,6 +114,7 @@ impl Search<'_, '_, '_> {
         bound: i64,
         found: &mut Vec<(CandidateIndex, i64)>,
         blockers: &mut Vec<CandidateIndex>,
+        omitted: &mut Omitted,
     ) {
         let candidate = self.replay.candidate(number);
         if candidate.assigned.is_some() {
@@ -122,11 +139,7 @@ impl Search<'_, '_, '_> {
         }
         let mut concerned = Vec::new();
         self.touched(number, &mut concerned);
-        let search_index = self.index.as_ref();
-        let marks: Vec<&[i64]> = concerned
-            .iter()
-            .filter_map(|aspect| search_index?.marks.get(aspect).map(Vec::as_slice))
-            .collect();
+        let marks = self.marks_of(&concerned);
         let window = Window {
             low: low.max(after),
             high: high.min(before),
@@ -152,17 +165,38 @@ impl Search<'_, '_, '_> {
                 }
             }
         }
+        let mut visited = Vec::new();
         let visit = |zxid| match zxid {
-            Ok(free) => found.push((number, free)),
-            Err(holder) => blockers.push(holder),
+            Ok(free) => {
+                found.push((number, free));
+                visited.push(free);
+            }
+            Err(holder) => {
+                blockers.push(holder);
+                visited.extend(self.replay.candidate(holder).assigned);
+            }
         };
         let truncated = self.free_zxids.visit(&window, &self.replay.assigned, visit);
+        visited.push(window.low);
         self.attempt.pruned |= truncated;
         if self.attempt.is_guided {
             self.attempt.pruned = true;
-        } else {
-            self.add_competitors(number, bound, blockers);
+            return;
         }
+        for &[zxid, next] in visited.array_windows() {
+            if self.free_zxids.untaken_between(zxid, next).is_some() {
+                omitted.insert((number, zxid), next);
+            }
+        }
+        self.add_competitors(number, bound, blockers);
+    }
+
+    /// Returns, for each aspect, the zxids of the items that change it or depend on it.
+    pub(super) fn marks_of(&self, aspects: &[Aspect]) -> Vec<&[i64]> {
+        aspects
+            .iter()
+            .filter_map(|aspect| self.index.as_ref()?.marks.get(aspect).map(Vec::as_slice))
+            .collect()
     }
 
     /// Finds the zxids at which clients saw a change that this candidate could have made, and adds

@@ -8,7 +8,7 @@
 //! *free* if it is neither taken nor assigned to a *candidate*: a change that may have happened
 //! although no client received a response.
 
-use crate::history::Body;
+use crate::history::{Body, SessionEvent};
 use crate::replay::apply::Replay;
 use crate::replay::candidates::{CandidateIndex, Placements};
 use crate::replay::prepared_history::Role;
@@ -51,7 +51,8 @@ impl FreeZxids {
             note(request.zxid);
         }
         for record in &prepared.history.records {
-            if let Body::Notify { zxid, .. } = record.body
+            if let Body::Notify { zxid, .. } | Body::Session(SessionEvent::SetWatchesDone { zxid }) =
+                record.body
                 && zxid > 0
             {
                 note(zxid);
@@ -72,7 +73,8 @@ impl FreeZxids {
     ///
     /// Between two consecutive [`Window::marks`], every zxid has the same effect on the responses.
     /// The choice only determines how many other candidates fit before and after it, so only the
-    /// highest, the middle and the lowest zxid of such a range are visited.
+    /// highest, the middle and the lowest zxid of such a range are visited, and an occupied
+    /// zxid only if one side of it has no free one. `omissions` accounts for the others.
     pub fn visit(
         &self,
         window: &Window<'_>,
@@ -178,7 +180,7 @@ impl FreeZxids {
 
     /// Returns the greatest zxid in `(low, bound)` that is not taken. The result may already be
     /// assigned to a candidate.
-    fn untaken_between(&self, bound: i64, low: i64) -> Option<i64> {
+    pub fn untaken_between(&self, bound: i64, low: i64) -> Option<i64> {
         self.untaken_below(bound).filter(|&place| place > low)
     }
 
@@ -210,7 +212,8 @@ pub struct Window<'a> {
     pub marks: &'a [&'a [i64]],
 }
 
-fn last_below(marks: &[&[i64]], place: i64) -> i64 {
+/// Returns the greatest mark below `place`.
+pub fn last_below(marks: &[&[i64]], place: i64) -> i64 {
     marks
         .iter()
         .filter_map(|list| {
@@ -221,7 +224,8 @@ fn last_below(marks: &[&[i64]], place: i64) -> i64 {
         .unwrap_or(i64::MIN)
 }
 
-fn first_from(marks: &[&[i64]], place: i64) -> i64 {
+/// Returns the least mark at or above `place`.
+pub fn first_from(marks: &[&[i64]], place: i64) -> i64 {
     marks
         .iter()
         .filter_map(|list| {

@@ -7,12 +7,15 @@
 //! 2. One of them is assigned, and the replay continues from there.
 //! 3. If no alternative is left, the search returns to the last decision that is related to the
 //!    conflict (conflict-directed backjumping) and tries its next alternative.
+//! 4. A decision lists only a sample of the zxids. If all alternatives fail and an omitted zxid could
+//!    have mattered, the search is repeated and tries such zxids too.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `alternatives` | lists what could explain a mismatch, the likeliest first |
 //! | `needed_changes` | the changes that could explain a difference, and what it depends on |
 //! | `free_zxids`, `likely_zxid` | the zxids that a candidate can have |
+//! | `omissions` | which of the zxids that were not listed could resolve a conflict |
 //! | `guide`, `sightings` | in the first attempts, guesses from what clients saw before and after a mismatch |
 //! | `restarts` | lets those attempts guess again where they are stuck |
 //! | `index`, `session_ends` | lookup tables and zxid bounds that are computed once per history |
@@ -23,6 +26,7 @@ mod guide;
 mod index;
 mod likely_zxid;
 mod needed_changes;
+mod omissions;
 mod restarts;
 mod session_ends;
 mod sightings;
@@ -32,7 +36,7 @@ use super::candidates::{CandidateIndex, Placements};
 use super::changes::{
     Aspect, child_list, create_counter, each_change, existence, node_state, session_end,
 };
-use super::violated_property;
+use super::{feedback, violated_property};
 use crate::model::{Diff, PathId};
 use crate::verdict::{Verdict, Violation};
 use free_zxids::FreeZxids;
@@ -40,11 +44,17 @@ use guide::Guide;
 use index::SearchIndex;
 use needed_changes::{aspects, depends_on, diff_depends_on};
 use restarts::Restarts;
+use rustc_hash::FxHashMap;
+
+/// The alternatives that stand for the unlisted zxids directly below them, each with the exclusive
+/// lower bound of those zxids.
+type Omitted = FxHashMap<(CandidateIndex, i64), i64>;
 
 /// A mismatch and the alternatives that could explain it.
 struct Decision {
     /// The untried pairs of a candidate and a zxid, with the most likely pair last.
     rest: Vec<(CandidateIndex, i64)>,
+    omitted: Omitted,
     /// The alternative that is being tried.
     current: Option<(CandidateIndex, i64)>,
     /// The sorted aspects of the state that `current` changes.
@@ -74,6 +84,10 @@ struct Conflict {
     /// blocks a zxid either by occupying it, or because the requests of a session must take effect
     /// in the order sent.
     holders: Vec<CandidateIndex>,
+    /// The candidates for which the mismatches needed a zxid, sorted.
+    rivals: Vec<CandidateIndex>,
+    /// Whether a zxid that was not tried could have avoided the failure.
+    has_omission: bool,
 }
 
 impl Conflict {
@@ -82,6 +96,8 @@ impl Conflict {
         self.last = self.last.max(other.last);
         self.relevant.extend(other.relevant);
         self.holders.extend(other.holders);
+        self.rivals.extend(other.rivals);
+        self.has_omission |= other.has_omission;
         self.sort();
     }
 
@@ -90,6 +106,8 @@ impl Conflict {
         self.relevant.dedup();
         self.holders.sort_unstable();
         self.holders.dedup();
+        self.rivals.sort_unstable();
+        self.rivals.dedup();
     }
 }
 
@@ -163,6 +181,8 @@ struct Attempt {
     tries: u64,
     /// Whether alternatives were pruned on the way here, in which case failure is not a violation.
     pruned: bool,
+    /// [`Conflict::has_omission`] of the last decision that failed.
+    has_omission: bool,
     /// The latest item in the replay that had a mismatch without alternatives, and its violation.
     furthest: Option<(usize, Box<Violation>)>,
     /// The latest item whose alternatives have all failed, and the zxids assigned at that time.
@@ -176,6 +196,8 @@ struct Search<'r, 'c, 'h> {
     index: Option<SearchIndex>,
     guide: Option<Guide<'h>>,
     restarts: Restarts,
+    /// Whether decisions also try the zxids that they have omitted, where these could matter.
+    is_exhaustive: bool,
     /// The search stops after this many steps.
     steps_max: u64,
     attempt: Attempt,
@@ -199,6 +221,7 @@ pub fn find_order(
         index: None,
         guide: None,
         restarts: Restarts::default(),
+        is_exhaustive: false,
         steps_max,
         attempt: Attempt::default(),
         steps: 0,
@@ -209,11 +232,27 @@ pub fn find_order(
 }
 
 impl Search<'_, '_, '_> {
-    /// Runs the search repeatedly, with the increasing limits of [`LEVELS`].
+    /// Searches a sample of the zxids, which finds most orders sooner, and then the omitted ones.
     fn run(&mut self) -> Result<(), Verdict> {
+        let mismatch = match self.run_levels() {
+            // To report this mismatch would accuse a server that an omitted zxid explains.
+            Err(Verdict::Invalid(mismatch)) if self.attempt.has_omission => mismatch,
+            outcome => return outcome,
+        };
+        self.is_exhaustive = true;
+        self.replay.reset();
+        self.run_levels().map_err(|verdict| match verdict {
+            Verdict::Invalid(_) => verdict,
+            _ => feedback::undecided(&mismatch),
+        })
+    }
+
+    /// Runs the search repeatedly, with the increasing limits of [`LEVELS`].
+    fn run_levels(&mut self) -> Result<(), Verdict> {
         let candidates = self.replay.candidates.list.len() as u32;
         for level in LEVELS {
             let (depth_max, tries_max, restarts_max) = match level {
+                Level::Guided(_) if self.is_exhaustive => continue,
                 Level::Guided(restarts) => (
                     GUIDED_DEPTH_MAX,
                     GUIDED_TRIES_MAX,
@@ -296,8 +335,9 @@ impl Search<'_, '_, '_> {
         self.attempt.pruned = false;
         self.attempt.rewound_to = place;
         let mut rest = Vec::new();
+        let mut omitted = Omitted::default();
         if depth <= self.attempt.depth_max {
-            rest = self.alternatives(place, item, &why, &mut conflict);
+            rest = self.alternatives(place, item, &why, &mut conflict, &mut omitted);
         } else {
             self.attempt.pruned = true;
         }
@@ -315,6 +355,7 @@ impl Search<'_, '_, '_> {
         conflict.sort();
         self.attempt.decisions.push(Decision {
             rest,
+            omitted,
             current: None,
             changed: Vec::new(),
             conflict,
@@ -402,6 +443,7 @@ impl Search<'_, '_, '_> {
             return;
         };
         self.attempt.pruned = failed.pruned;
+        self.attempt.has_omission = failed.conflict.has_omission;
         if self.attempt.is_guided {
             self.restarts.note_failure(&failed.conflict);
         }
@@ -413,11 +455,12 @@ impl Search<'_, '_, '_> {
     }
 
     /// Undoes decisions, most recent first, until it reaches one that could resolve the conflict.
-    fn jump_back(&mut self, conflict: Conflict, back_to: &mut i64) {
+    fn jump_back(&mut self, mut conflict: Conflict, back_to: &mut i64) {
         while let Some(mut last) = self.attempt.decisions.pop() {
             if last.is_relevant_to(&conflict) {
                 if !self.is_confirmed(&last, &conflict) {
                     last.pruned |= self.attempt.pruned;
+                    self.revisit_omitted(&mut last, &mut conflict);
                     last.conflict.join(conflict);
                     return self.attempt.decisions.push(last);
                 }
@@ -530,6 +573,8 @@ impl Search<'_, '_, '_> {
             last: place,
             relevant,
             holders,
+            rivals: Vec::new(),
+            has_omission: false,
         }
     }
 
