@@ -99,7 +99,9 @@ fn check_program(program: &str, search_path: &str) -> Result<(), String> {
                 "`{program}` is not an executable file; build it first"
             ));
         }
-    } else if !env::split_paths(search_path).any(|it| is_executable(&it.join(program))) {
+    } else if !env::split_paths(search_path)
+        .any(|directory| is_executable(&directory.join(program)))
+    {
         return Err(format!(
             "`{program}` is not on PATH; specify its path, such as ./{program}"
         ));

@@ -149,8 +149,11 @@ impl BatchArgs {
     pub fn sweep_command(&self, system: &impl System, seeds: Seeds) -> String {
         let mut command = format!("{} sweep --seeds {seeds}", system.command());
         if seeds.is_open() {
-            command.extend(self.budget.map(|it| format!(" --budget {}s", it.as_secs())));
-            command.extend(self.minutes.map(|it| format!(" --minutes {it}")));
+            command.extend(
+                self.budget
+                    .map(|budget| format!(" --budget {}s", budget.as_secs())),
+            );
+            command.extend(self.minutes.map(|minutes| format!(" --minutes {minutes}")));
             command.extend(self.stop_at_first.then_some(" --stop-at-first"));
         }
         command

@@ -40,26 +40,28 @@ pub(super) fn parse_error_line(
         .collect();
     let joined = error_lines.join(" ").replace(" tip: ", "; ");
     let message = joined.strip_prefix("error: ").unwrap_or(&joined);
-    let expected = expected.map_or(String::new(), |it| format!("; {it}"));
+    let expected = expected.map_or(String::new(), |help| format!("; {help}"));
     format!("{message}{expected} (see --help)")
 }
 
 /// Lists what `command` accepts instead of an unknown word, or describes its missing argument.
 fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<String> {
-    let mut args = command.get_arguments().filter(|it| !it.is_hide_set());
+    let mut args = command.get_arguments().filter(|arg| !arg.is_hide_set());
     let suggestions = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand];
     match error.kind() {
-        _ if suggestions.iter().any(|it| error.get(*it).is_some()) => None,
+        _ if suggestions.iter().any(|kind| error.get(*kind).is_some()) => None,
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand => {
             let name = |arg: &Arg| {
                 arg.get_long()
-                    .map_or(arg.to_string(), |it| format!("--{it}"))
+                    .map_or(arg.to_string(), |long| format!("--{long}"))
             };
-            let subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
+            let subcommands = command
+                .get_subcommands()
+                .filter(|subcommand| !subcommand.is_hide_set());
             let names = subcommands
-                .map(|it| it.get_name().into())
+                .map(|subcommand| subcommand.get_name().into())
                 .chain(args.map(name))
-                .filter(|it| !matches!(it.as_str(), "help" | "--help" | "--version"));
+                .filter(|name| !matches!(name.as_str(), "help" | "--help" | "--version"));
             Some(format!("expected {}", Vec::from_iter(names).join(", ")))
         }
         ErrorKind::MissingRequiredArgument | ErrorKind::InvalidValue => {
@@ -67,7 +69,7 @@ fn describe_expected(error: &clap::Error, command: &clap::Command) -> Option<Str
                 ContextValue::Strings(names) => names.first()?.clone(),
                 name => name.to_string(),
             };
-            let help = args.find(|it| it.to_string() == name)?.get_help()?;
+            let help = args.find(|arg| arg.to_string() == name)?.get_help()?;
             Some(format!("{name}: {help}"))
         }
         _ => None,

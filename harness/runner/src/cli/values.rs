@@ -15,7 +15,7 @@ pub(super) fn number_in(
     range: RangeInclusive<u64>,
 ) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| {
-        let number = text.parse().ok().filter(|it| range.contains(it));
+        let number = text.parse().ok().filter(|number| range.contains(number));
         number.ok_or_else(|| {
             format!(
                 "use a whole number from {} to {}",
@@ -47,9 +47,13 @@ pub fn parse_seeds(text: &str) -> Result<Seeds, String> {
         Some(Seeds { first, end })
     };
     let seeds = text.split_once("..").and_then(parse);
-    seeds.filter(|it| !it.range().is_empty()).ok_or_else(|| {
-        format!("`{text}` is not a range of seeds; use A..B with A below B, or A.. with a limit")
-    })
+    seeds
+        .filter(|seeds| !seeds.range().is_empty())
+        .ok_or_else(|| {
+            format!(
+                "`{text}` is not a range of seeds; use A..B with A below B, or A.. with a limit"
+            )
+        })
 }
 
 pub(super) fn parse_budget(text: &str) -> Result<Duration, String> {

@@ -183,7 +183,7 @@ fn locate_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
             ));
         }
         // Compose itself would read a file of any size.
-        gamekeeper_text::read(path, FILE_BYTES_MAX).map_err(|it| at_path(it.to_string()))?;
+        gamekeeper_text::read(path, FILE_BYTES_MAX).map_err(|error| at_path(error.to_string()))?;
         // Compose uses the directory of a symbolic link, and not that of its target.
         let directory =
             std::path::absolute(path).and_then(|it| it.with_file_name("").canonicalize());
@@ -377,8 +377,8 @@ impl Compose {
 
 fn read_yaml(path: &Path) -> Result<File, String> {
     let unreadable = |why: String| format!("cannot read {}: {why}", path.display());
-    let text =
-        gamekeeper_text::read(path, FILE_BYTES_MAX).map_err(|it| unreadable(it.to_string()))?;
+    let text = gamekeeper_text::read(path, FILE_BYTES_MAX)
+        .map_err(|error| unreadable(error.to_string()))?;
     File::parse(&text).map_err(|it| unreadable(it.to_string()))
 }
 
