@@ -15,6 +15,8 @@ pub struct Identity {
     pub ensemble: Option<EnsembleId>,
     /// The deployment to which its `zoo.cfg` is known to belong.
     pub deployment: Option<ProcessId>,
+    /// Its ensemble has another voter, and so may serve without it.
+    pub has_other_voters: bool,
 }
 
 /// The processes that a dial to a guessed address may reach.
@@ -82,6 +84,7 @@ mod tests {
                 incarnation: Incarnation::new(1),
                 ensemble: ours(ensemble).map(EnsembleId::new),
                 deployment: ours(deployment).map(ProcessId::new),
+                has_other_voters: true,
             },
             retired: vec![EnsembleId::new(3)],
             line: None,
@@ -91,6 +94,7 @@ mod tests {
             incarnation: Incarnation::new(theirs(disk).expect("a process has a disk")),
             ensemble: theirs(ensemble).map(EnsembleId::new),
             deployment: theirs(deployment).map(ProcessId::new),
+            has_other_voters: true,
         });
         own.meets(&Expectation { reached, inbound }, name == 's')
     }

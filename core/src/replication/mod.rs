@@ -230,8 +230,14 @@ impl Replication {
         self.step(now, input);
     }
 
-    pub fn guess_rejected(&mut self, now: Now, peer: ServerId) {
-        self.step(now, ZabInput::GuessRejected { peer });
+    pub fn guess_rejected(&mut self, now: Now, peer: ServerId, has_other_voters: bool) {
+        self.step(
+            now,
+            ZabInput::GuessRejected {
+                peer,
+                has_other_voters,
+            },
+        );
     }
 
     pub fn link_message(&mut self, now: Now, link: LinkId, message: &Bytes, out: &mut Outbox) {

@@ -499,7 +499,16 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 };
                 self.step(now, input);
             }
-            LinkEvent::GuessRejected { peer } => self.step(now, Input::GuessRejected { peer }),
+            LinkEvent::GuessRejected {
+                peer,
+                has_other_voters,
+            } => self.step(
+                now,
+                Input::GuessRejected {
+                    peer,
+                    has_other_voters,
+                },
+            ),
             LinkEvent::PortMoved { line } => {
                 let moved = self.port_move.take_if(|port_move| {
                     port_move.ports_left -= usize::from(port_move.line == line);

@@ -123,7 +123,12 @@ async fn check_guess<R: Runtime>(
         return guess::reply(write, true).await;
     }
     if guess.may_mean(&own) {
-        let _ = shared.events.send(LinkEvent::GuessRejected { peer }).await;
+        let has_other_voters = guess.has_other_voters();
+        let rejected = LinkEvent::GuessRejected {
+            peer,
+            has_other_voters,
+        };
+        let _ = shared.events.send(rejected).await;
     }
     guess::reply(write, false).await?;
     Err(LinkError::Unexpected)

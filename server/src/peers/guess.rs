@@ -14,7 +14,7 @@ use gamekeeper_core::members::Member;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-const BODY_BYTES: usize = 5 * 8 + size_of::<Block>();
+const BODY_BYTES: usize = 5 * 8 + 1 + size_of::<Block>();
 const GUESS_BYTES: usize = BODY_BYTES + 4;
 
 /// The replies differ in every bit, because they have no checksum.
@@ -47,6 +47,13 @@ impl Guess {
             .is_some_and(|line| line.is_wildcard() || self.names(line))
     }
 
+    /// True if the ensemble of the expected process is known to have another voter.
+    pub(super) fn has_other_voters(&self) -> bool {
+        self.expectation
+            .reached
+            .is_some_and(|peer| peer.has_other_voters)
+    }
+
     fn names(&self, line: &Member) -> bool {
         !line.is_wildcard() && hash_of(&line.name()) == self.name
     }
@@ -64,6 +71,7 @@ impl Guess {
         ] {
             out.put_i64(id.unwrap_or(0));
         }
+        out.put_u8(self.has_other_voters().into());
         out.put_slice(&self.name);
         let crc = crc32fast::hash(&bytes[..BODY_BYTES]);
         bytes[BODY_BYTES..].copy_from_slice(&crc.to_be_bytes());
@@ -78,6 +86,7 @@ impl Guess {
         let incarnation = Incarnation::from_wire(input.get_i64());
         let ensemble = EnsembleId::from_wire(input.get_i64());
         let deployment = ProcessId::from_wire(input.get_i64());
+        let has_other_voters = input.get_u8() != 0;
         let mut name = Block::default();
         input.copy_to_slice(&mut name);
         let reached = process
@@ -87,6 +96,7 @@ impl Guess {
                 incarnation,
                 ensemble,
                 deployment,
+                has_other_voters,
             });
         let expectation = Expectation { reached, inbound };
         (input.get_u32() == crc32fast::hash(&bytes[..BODY_BYTES]))
@@ -132,6 +142,7 @@ mod tests {
         incarnation: Incarnation::new(2),
         ensemble: Some(EnsembleId::new(3)),
         deployment: Some(ProcessId::new(4)),
+        has_other_voters: true,
     };
 
     #[test]

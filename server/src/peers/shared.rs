@@ -43,7 +43,10 @@ pub(crate) enum LinkEvent<W> {
         addresses: Vec<SocketAddr>,
     },
     /// See [`Input::GuessRejected`](gamekeeper_core::base::Input::GuessRejected).
-    GuessRejected { peer: ServerId },
+    GuessRejected {
+        peer: ServerId,
+        has_other_voters: bool,
+    },
     /// After a reconfiguration, one of the ports now listens at the address in this `server.N`
     /// line. The client port also reports here, because no client can fill this channel.
     PortMoved { line: Member },

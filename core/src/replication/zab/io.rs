@@ -29,6 +29,7 @@ pub enum ZabInput {
     /// See [`Input::GuessRejected`](crate::base::Input::GuessRejected).
     GuessRejected {
         peer: ServerId,
+        has_other_voters: bool,
     },
     /// A part of a message has arrived.
     LinkActive {

@@ -134,6 +134,7 @@ impl ScriptedMachine {
                         incarnation: Incarnation::new(1),
                         ensemble: None,
                         deployment: None,
+                        has_other_voters: false,
                     },
                     retired: Vec::new(),
                     line: Members::parse([line])
@@ -286,7 +287,7 @@ impl Machine for ScriptedMachine {
                 let frame = Bytes::from(vec![b'~'; length]);
                 out.push(Output::ClientSend { conn, frame });
             }
-            Input::GuessRejected { peer } => self.note(format!("rejected {peer:?}")),
+            Input::GuessRejected { peer, .. } => self.note(format!("rejected {peer:?}")),
             Input::ClientActive { .. } => self.arrivals += 1,
             Input::ClientReads { conn } => self.note(format!("reads {}", conn.0)),
             Input::ClientPing { conn } => {

@@ -225,6 +225,11 @@ impl Links {
             .filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
     }
 
+    /// The longest backoff before a redial, in ms.
+    pub fn redial_ms_max(&self) -> u64 {
+        self.wait_ms.1
+    }
+
     /// True once a dial to every known server has either returned a status or failed.
     pub fn has_tried_all(&self) -> bool {
         self.diallers.values().all(|dialler| dialler.was_tried)

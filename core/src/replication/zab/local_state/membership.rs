@@ -86,10 +86,12 @@ impl LocalState {
 
     /// Records that `peer` has expected another process at this server's IP address, unless nothing suggests that
     /// this server is the same member with a new disk.
-    pub fn record_expectation(&mut self, peer: ServerId) {
+    pub fn record_expectation(&mut self, peer: ServerId, has_other_voters: bool) {
         let file = &self.config.file;
         let may_be_member = file.reconfig_enabled || !file.has_wildcard_line();
-        if self.membership.was_empty && may_be_member && !file.is_standalone() {
+        // An ensemble without other voters cannot serve, but its observers may have the last copy of the data.
+        let is_at_risk = has_other_voters || file.reconfig_enabled && self.ensemble().is_none();
+        if self.membership.was_empty && may_be_member && is_at_risk && !file.is_standalone() {
             self.is_changed |= self.membership.expected_by.insert(peer);
         }
     }
@@ -184,6 +186,9 @@ impl LocalState {
                 incarnation: self.replica.incarnation,
                 ensemble: self.ensemble(),
                 deployment: self.config.file.deployment(),
+                has_other_voters: self
+                    .configuration()
+                    .is_some_and(|own| !own.is_sole_voter(self.replica)),
             },
             retired: self.retired(),
             line: self.config.file.members().0.get(&self.me()).cloned(),

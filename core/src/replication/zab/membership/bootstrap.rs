@@ -92,14 +92,24 @@ pub fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
     }
 }
 
-/// The time until which an empty server that lists no other voter delays its bootstrap. The server
-/// may have lost its disk after `reconfig` added other members, and in that case they will contact
-/// it.
+/// The end of the current wait of an empty server that lists no other voter, before its bootstrap. The
+/// server may have lost its disk after `reconfig` added other members, and in that case they will contact
+/// it. After [`awaits_redials`] it waits for `syncLimit`, because its DNS record may need an open client port.
 pub fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
-    let until = local
-        .config
-        .after_ticks(local.started_at, local.config.sync_limit);
-    (now < until && may_have_grown(local)).then_some(until)
+    let redialled_at = redialled_at(local);
+    let bootstraps_at = redialled_at.plus_ms(local.config.sync_limit_ms());
+    [redialled_at, bootstraps_at]
+        .into_iter()
+        .find(|until| now < *until && may_have_grown(local))
+}
+
+/// True in the first wait of such a server, in which the members that know its address will dial it.
+pub(super) fn awaits_redials(local: &LocalState, now: Mono) -> bool {
+    now < redialled_at(local) && may_have_grown(local)
+}
+
+fn redialled_at(local: &LocalState) -> Mono {
+    local.started_at.plus_ms(2 * local.links.redial_ms_max())
 }
 
 /// True if this server is empty, and its file may be that of the first server of a grown ensemble.

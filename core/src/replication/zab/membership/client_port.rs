@@ -7,7 +7,7 @@
 //!
 //! Invariant: an open port never closes.
 
-use super::bootstrap::{is_retired, peers_with_data};
+use super::bootstrap::{awaits_redials, is_retired, peers_with_data};
 use super::repair::{is_admitted, may_need_admission, must_rejoin};
 use crate::base::event::Role;
 use crate::base::{EnsembleId, Epoch, Mono, Problem, ServerId};
@@ -111,6 +111,7 @@ fn is_dialling(local: &LocalState, now: Mono) -> bool {
     now < until
         && (!local.links.has_tried_all()
             || local.links.unrecognised().next().is_some()
+            || awaits_redials(local, now)
             || is_election_due(local))
 }
 

@@ -168,6 +168,10 @@ impl Status {
             incarnation: self.replica.incarnation,
             ensemble: self.ensemble,
             deployment: self.deployment,
+            has_other_voters: self
+                .voters
+                .iter()
+                .any(|voter| *voter != self.replica.server),
         }
     }
 

@@ -82,13 +82,8 @@ fn ordered_first_start_opens_each_port_without_a_timeout() {
 }
 
 #[test]
-fn server_that_lists_no_peer_opens_immediately() {
-    // In the last case, its peers may find it only once it is ready, and must do so before it bootstraps.
-    for (file, reconfig_enabled) in [
-        (Members::default(), true),
-        (Members::numbered(1, 0), false),
-        (Members::numbered(1, 0), true),
-    ] {
+fn single_server_that_cannot_have_grown_opens_immediately() {
+    for (file, reconfig_enabled) in [(Members::default(), true), (Members::numbered(1, 0), false)] {
         let mut cluster = TestCluster::new(1, 0);
         cluster.files.insert(EMPTY, file);
         cluster.reconfig_enabled = reconfig_enabled;
@@ -149,6 +144,28 @@ fn restart_before_the_admission_does_not_open_the_port() {
     assert_stays_closed(&mut cluster);
     cluster.paused_disks.clear();
     assert_opens_with_its_vote(&mut cluster);
+}
+
+#[test]
+fn first_server_of_a_grown_ensemble_waits_to_be_dialled() {
+    let mut cluster = wiped();
+    cluster.reconfig_enabled = true;
+    cluster.files.insert(EMPTY, Members::numbered(1, 0));
+    cluster.crash(LEADER, 0, 0);
+    cluster.start(EMPTY);
+    assert_stays_closed(&mut cluster);
+}
+
+#[test]
+fn first_server_opens_its_port_a_sync_limit_before_it_bootstraps() {
+    // Its peers may find it only once it is ready.
+    let mut cluster = TestCluster::new(1, 0);
+    cluster.reconfig_enabled = true;
+    cluster.start(EMPTY);
+    cluster.run_until(SYNC_LIMIT_MS, "the port opens", is_open);
+    cluster.wait(SYNC_LIMIT_MS - 10);
+    assert_eq!(zab(&cluster, EMPTY).status().ensemble, None);
+    cluster.run_until(SYNC_LIMIT_MS, "it serves", TestCluster::is_serving);
 }
 
 #[test]

@@ -551,7 +551,13 @@ fn a_rejected_guess_prevents_only_the_bootstrap_of_a_lone_server() {
         cluster.reconfig_enabled = true;
         cluster.start(FOLLOWER);
         let peer = ServerId(4);
-        cluster.step(FOLLOWER, ZabInput::GuessRejected { peer });
+        cluster.step(
+            FOLLOWER,
+            ZabInput::GuessRejected {
+                peer,
+                has_other_voters: false,
+            },
+        );
         (2..=voters).for_each(|id| cluster.start(ServerId(id.into())));
         cluster.wait(10 * cluster.config.sync_limit_ms());
         assert_eq!(cluster.is_serving(), voters > 1);
@@ -563,11 +569,13 @@ fn a_rejected_guess_prevents_only_the_bootstrap_of_a_lone_server() {
 
 #[test]
 fn a_rejected_guess_stops_a_lone_server_only_in_the_process_that_has_bootstrapped() {
-    for (host, reconfig_enabled, may_be_member) in [
-        (None, true, true),
-        (None, false, true),
-        (Some("0.0.0.0"), true, true),
-        (Some("0.0.0.0"), false, false),
+    for (host, reconfig_enabled, has_other_voters, is_at_risk) in [
+        (None, true, true, true),
+        (None, false, true, true),
+        (Some("0.0.0.0"), true, true, true),
+        (Some("0.0.0.0"), false, true, false),
+        // An observer of this server's previous ensemble is still running.
+        (None, true, false, false),
     ] {
         let mut cluster = TestCluster::new(1, 0);
         cluster.reconfig_enabled = reconfig_enabled;
@@ -576,11 +584,17 @@ fn a_rejected_guess_stops_a_lone_server_only_in_the_process_that_has_bootstrappe
             file.0.get_mut(&FOLLOWER).expect("it is listed").host = host.into();
         }
         cluster.files.insert(FOLLOWER, file);
-        for stops in [may_be_member, false] {
+        for stops in [is_at_risk, false] {
             cluster.start(FOLLOWER);
             cluster.run_until(5_000, "it serves", TestCluster::is_serving);
             let peer = ServerId(4);
-            cluster.step(FOLLOWER, ZabInput::GuessRejected { peer });
+            cluster.step(
+                FOLLOWER,
+                ZabInput::GuessRejected {
+                    peer,
+                    has_other_voters,
+                },
+            );
             cluster.wait(3 * cluster.config.sync_limit_ms());
             assert_eq!(cluster.is_serving(), !stops, "{host:?} {reconfig_enabled}");
             let problems = zab(&cluster, FOLLOWER).problems(cluster.clock());
@@ -596,7 +610,13 @@ fn a_rejected_guess_is_forgotten_once_the_server_has_other_voters() {
     let mut cluster = TestCluster::new(3, 0);
     cluster.reconfig_enabled = true;
     cluster.start_all();
-    cluster.step(LEADER, ZabInput::GuessRejected { peer: ServerId(4) });
+    cluster.step(
+        LEADER,
+        ZabInput::GuessRejected {
+            peer: ServerId(4),
+            has_other_voters: true,
+        },
+    );
     cluster.run_until(2_000, "all serve", TestCluster::is_serving);
     let mut alone = Members::numbered(3, 0);
     alone.0.retain(|server, _| *server == LEADER);
