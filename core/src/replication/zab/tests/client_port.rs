@@ -189,7 +189,7 @@ fn replacement_that_spells_all_names_differently_waits_to_be_recognised() {
     let mut cluster = wiped();
     let mut file = Members::numbered(3, 0);
     for line in file.0.values_mut() {
-        line.host = format!("{}.example", line.host).into();
+        line.host = format!("{}.example", line.host);
     }
     cluster.files.insert(EMPTY, file);
     cluster.is_blocked = |end| end.dialling && end.peer == EMPTY;
