@@ -51,15 +51,21 @@ pub(crate) fn find<M: Model>(model: &M, history: &[&OperationOf<M>]) -> FxHashSe
 #[derive(Default)]
 struct Effects<'a> {
     elements: FxHashSet<u32>,
-    /// The beginnings of the strings that are put or appended, and their lengths.
-    strings: FxHashSet<&'a [u8]>,
+    /// The beginnings of the strings that are put, of those that are appended, and their lengths.
+    prefixes: FxHashSet<&'a [u8]>,
+    parts: FxHashSet<&'a [u8]>,
     lengths: BTreeSet<usize>,
 }
 
 /// What a write leaves in the state.
 enum Effect<'a> {
     Element(u32),
-    String(&'a [u8]),
+    Prefix(&'a [u8]),
+    Part(&'a [u8]),
+}
+
+fn compared(text: &str) -> &[u8] {
+    &text.as_bytes()[..text.len().min(COMPARED_BYTES_MAX)]
 }
 
 fn effect_of(view: View<'_>) -> Option<Effect<'_>> {
@@ -70,9 +76,8 @@ fn effect_of(view: View<'_>) -> Option<Effect<'_>> {
                 after: Some(true), ..
             },
         ) => Some(Effect::Element(element.0)),
-        View::Put(text) | View::Append(text) if !text.is_empty() => Some(Effect::String(
-            &text.as_bytes()[..text.len().min(COMPARED_BYTES_MAX)],
-        )),
+        View::Put(text) if !text.is_empty() => Some(Effect::Prefix(compared(text))),
+        View::Append(text) if !text.is_empty() => Some(Effect::Part(compared(text))),
         _ => None,
     }
 }
@@ -81,9 +86,13 @@ impl<'a> Effects<'a> {
     fn insert(&mut self, write: View<'a>) {
         match effect_of(write) {
             Some(Effect::Element(element)) => _ = self.elements.insert(element),
-            Some(Effect::String(string)) => {
-                self.strings.insert(string);
-                self.lengths.insert(string.len());
+            Some(Effect::Prefix(prefix)) => {
+                self.prefixes.insert(prefix);
+                self.lengths.insert(prefix.len());
+            }
+            Some(Effect::Part(part)) => {
+                self.parts.insert(part);
+                self.lengths.insert(part.len());
             }
             None => {}
         }
@@ -92,21 +101,23 @@ impl<'a> Effects<'a> {
     fn contains(&self, write: View<'a>) -> bool {
         match effect_of(write) {
             Some(Effect::Element(element)) => self.elements.contains(&element),
-            Some(Effect::String(string)) => self.strings.contains(string),
+            Some(Effect::Prefix(prefix)) => self.prefixes.contains(prefix),
+            Some(Effect::Part(part)) => self.parts.contains(part),
             None => false,
         }
     }
 
-    /// Removes the strings that occur in `text`. Those in `previous` have been removed already.
+    /// Removes the strings that `text` shows. Those in `previous` have been removed already.
     fn remove_parts(&mut self, text: &[u8], previous: &[u8]) {
         let common = text
             .iter()
             .zip(previous)
             .take_while(|(one, other)| one == other)
             .count();
-        for length in &self.lengths {
+        for length in self.lengths.range(..=text.len()) {
+            self.prefixes.remove(&text[..*length]);
             for part in text[common.saturating_sub(*length)..].windows(*length) {
-                self.strings.remove(part);
+                self.parts.remove(part);
             }
         }
     }
