@@ -58,7 +58,8 @@ struct Choice {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Point {
     completed_hash: u64,
-    state: u32,
+    /// `None` for any string that must be overwritten before the next read.
+    state: Option<u32>,
     ends_indeterminate: bool,
 }
 
@@ -111,8 +112,9 @@ struct DepthFirst<'a> {
     /// The next operation of each group, by the time of its call.
     next_of_groups: BTreeSet<(i64, u32)>,
     /// Of the operations that are not in `order`: those that observe a string or a sum, by the times of
-    /// their returns, and those that are not [monotonic](View::is_monotonic), by the times of their calls.
+    /// their returns and calls, and those that are not [monotonic](View::is_monotonic), by their calls.
     observations: BTreeSet<(i64, u32)>,
+    observation_calls: BTreeSet<(i64, u32)>,
     resets: BTreeSet<(i64, u32)>,
     steps: u64,
 }
@@ -134,6 +136,7 @@ impl<'a> DepthFirst<'a> {
                 .map(|op| (spans[op as usize].call, op))
                 .collect(),
             observations: BTreeSet::new(),
+            observation_calls: BTreeSet::new(),
             resets: BTreeSet::new(),
             states,
             spans,
@@ -160,6 +163,7 @@ impl<'a> DepthFirst<'a> {
             toggle(&mut self.returns, (ret, op));
             if view.is_some_and(View::is_observation) {
                 toggle(&mut self.observations, (ret, op));
+                toggle(&mut self.observation_calls, (call, op));
             }
         }
         if view.is_some_and(|view| !view.is_monotonic()) {
@@ -181,6 +185,18 @@ impl<'a> DepthFirst<'a> {
                     .view(*op)
                     .is_some_and(|view| state.is_past(view))
         })
+    }
+
+    /// Returns whether `state` is a string that no append can turn into what the next read observes. Such
+    /// strings are interchangeable, so the orders of the appends that lead to them are not told apart.
+    fn is_unreadable(&self, state: u32) -> bool {
+        let Some(text @ View::Text(_)) = self.states.view_state(state) else {
+            return false;
+        };
+        let deadline = self.observations.first().map_or(i64::MAX, |(ret, _)| *ret);
+        self.observation_calls
+            .range(..=(deadline, u32::MAX))
+            .all(|(_, op)| self.states.view(*op).is_some_and(|read| text.is_past(read)))
     }
 
     fn run(&mut self, budget: &Budget) -> Option<Vec<u32>> {
@@ -213,7 +229,7 @@ impl<'a> DepthFirst<'a> {
     fn visit(&mut self, state: u32) -> bool {
         let point = Point {
             completed_hash: self.completed_hash,
-            state,
+            state: (!self.is_unreadable(state)).then_some(state),
             ends_indeterminate: self.ends_indeterminate(),
         };
         let shortest = self.shortest.entry(point).or_insert(usize::MAX);
@@ -251,7 +267,7 @@ impl<'a> DepthFirst<'a> {
         }
         if self.ends_indeterminate() {
             // An overwrite would hide that operation, which could as well be omitted.
-            choices.retain(|it| self.spans[it.op as usize].class != Class::Overwrite);
+            choices.retain(|choice| self.spans[choice.op as usize].class != Class::Overwrite);
         }
         choices.sort_by_cached_key(|choice| self.rank(*choice, &blocked));
         // Of equal operations, the one that returns first can always come first.
