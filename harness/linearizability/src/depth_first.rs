@@ -263,7 +263,11 @@ impl<'a> DepthFirst<'a> {
         }
         let called = self.next_of_groups.range(..=(deadline, u32::MAX));
         for op in Vec::from_iter(called.map(|(_, op)| *op)) {
-            choices.extend(self.step(state, op).filter(|choice| choice.state != state));
+            // An operation whose effect nothing can read could as well be omitted.
+            let choice = self.step(state, op);
+            choices.extend(
+                choice.filter(|choice| choice.state != state && !self.is_unreadable(choice.state)),
+            );
         }
         if self.ends_indeterminate() {
             // An overwrite would hide that operation, which could as well be omitted.
