@@ -468,7 +468,9 @@ fn search_both_ways<M: Model>(
     let Verdict::Unknown(reason) = &verdict else {
         return (verdict, visited);
     };
-    if let Some(violation) = builtin::sums::find_violation(model, key, history) {
+    let violation = builtin::sums::find_violation(model, key, history)
+        .or_else(|| builtin::prefixes::find_violation(model, key, history));
+    if let Some(violation) = violation {
         return (Verdict::Invalid(Box::new(violation)), visited);
     }
     let steps_left = depth_first_budget.configurations;

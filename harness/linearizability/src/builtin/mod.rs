@@ -3,16 +3,21 @@
 //! | module | shortcut |
 //! |---|---|
 //! | `elements` | checks each element of a set separately |
+//! | `prefixes` | finds a read of a string that has certainly been overwritten |
 //! | `sums` | finds a sum outside the bounds that the additions allow |
 //! | `unobserved` | omits the indeterminate operations whose effect no result shows |
 
 pub(crate) mod elements;
+pub(crate) mod prefixes;
 pub(crate) mod sums;
 pub(crate) mod unobserved;
 
 use crate::models::{Symbol, Symbols};
 use crate::{Model, OperationOf};
 use std::collections::BTreeSet;
+
+/// A written string counts as observed if this many of its first bytes are.
+const COMPARED_BYTES_MAX: usize = 32;
 
 /// What an operation does to a built-in object. A state is viewed as the read that would return it.
 #[derive(Debug, Clone, Copy)]
@@ -86,4 +91,20 @@ fn view_all<'a, M: Model>(model: &'a M, history: &[&'a OperationOf<M>]) -> Optio
         .iter()
         .map(|operation| model.view(&operation.op, operation.outcome.as_ref()))
         .collect()
+}
+
+fn compared(text: &str) -> &[u8] {
+    &text.as_bytes()[..text.len().min(COMPARED_BYTES_MAX)]
+}
+
+/// Returns the time of each call and return, whether it is a return, and the position of its operation.
+/// Calls come first at equal times, because intervals are closed.
+fn events_of<M: Model>(history: &[&OperationOf<M>]) -> Vec<(i64, bool, usize)> {
+    let mut events = Vec::with_capacity(history.len() * 2);
+    for (index, operation) in history.iter().enumerate() {
+        events.push((operation.call, false, index));
+        events.extend(operation.ret.map(|ret| (ret, true, index)));
+    }
+    events.sort_unstable();
+    events
 }

@@ -3,7 +3,7 @@
 //! Indeterminate additions of different amounts have too many combinations for the search to rule out.
 //! The bounds take one pass. A history within them may still be invalid.
 
-use super::{View, view_all};
+use super::{View, events_of, view_all};
 use crate::{Model, OperationOf, Violation};
 
 #[derive(Clone, Copy)]
@@ -44,21 +44,13 @@ pub(crate) fn find_violation<M: Model>(
         .iter()
         .try_fold(start, |sum, one| sum.checked_add(one.amount))?;
 
-    // Calls come first at equal times, because intervals are closed.
-    let mut events = Vec::with_capacity(history.len() * 2);
-    for (index, operation) in history.iter().enumerate() {
-        events.push((operation.call, false, index));
-        events.extend(operation.ret.map(|ret| (ret, true, index)));
-    }
-    events.sort_unstable();
-
     let mut ceiling = start;
     let mut floor = Floor {
         sum: start,
         observer: None,
     };
     let mut floors_at_call = vec![floor; history.len()];
-    for (_, returns, index) in events {
+    for (_, returns, index) in events_of::<M>(history) {
         let Addition { amount, observed } = additions[index];
         if !returns {
             ceiling += amount;

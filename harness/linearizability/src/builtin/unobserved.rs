@@ -4,13 +4,10 @@
 //! without the operation is then valid too, so omitting it changes no verdict. The search would
 //! otherwise try it again at every later step.
 
-use super::{Membership, View, view_all};
+use super::{Membership, View, compared, view_all};
 use crate::{Model, OperationOf};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeSet;
-
-/// A written string counts as observed if this many of its first bytes are.
-const COMPARED_BYTES_MAX: usize = 32;
 
 /// Returns the positions of the operations to omit from `history`, which concerns one object.
 pub(crate) fn find<M: Model>(model: &M, history: &[&OperationOf<M>]) -> FxHashSet<usize> {
@@ -62,10 +59,6 @@ enum Effect<'a> {
     Element(u32),
     Prefix(&'a [u8]),
     Part(&'a [u8]),
-}
-
-fn compared(text: &str) -> &[u8] {
-    &text.as_bytes()[..text.len().min(COMPARED_BYTES_MAX)]
 }
 
 fn effect_of(view: View<'_>) -> Option<Effect<'_>> {
