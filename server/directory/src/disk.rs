@@ -230,22 +230,28 @@ mod tests {
     #[test]
     fn start_that_ends_before_recovery_writes_no_manifest_after_a_failed_sync() {
         let dir = tempfile::tempdir().expect("makes a directory");
-        for (synced, has_manifest) in [
-            (Some("missing"), false),
-            (None, false),
-            (Some("mark"), true),
-            (None, true),
+        let sync = |file: &str| DiskOp::Sync { file: file.into() };
+        let replace_epoch = || DiskOp::Rename {
+            from: "epoch.b.tmp".into(),
+            to: "epoch.b".into(),
+        };
+        for (ops, has_manifest) in [
+            (vec![replace_epoch(), sync("missing")], false),
+            (vec![], false),
+            (vec![sync("mark")], false),
+            (vec![sync("mark"), replace_epoch()], true),
+            (vec![], true),
         ] {
             let disk = begin(dir.path()).expect("is complete");
-            for name in ["mark", "log.1", "epoch.a"] {
+            for name in ["mark", "log.1", "epoch.a", "epoch.b.tmp"] {
                 fs::write(dir.path().join(name), "").expect("writes");
             }
-            if let Some(file) = synced {
-                let _ = disk.execute(&DiskOp::Sync { file: file.into() });
+            for op in &ops {
+                let _ = disk.execute(op);
             }
             disk.close();
             let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
-            assert_eq!(expected.contains("mark 0"), has_manifest, "{synced:?}");
+            assert_eq!(expected.contains("mark 0"), has_manifest, "{ops:?}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::decision::{self, Decision, LostLog, decide};
 use crate::file_system::{Dirs, FileSystem, Listing};
 use crate::log_identity::{Expected, Identity, Stage, renew};
-use crate::names::{EXPECTED_LOG, is_epoch, is_log, is_segment, is_state, is_temp};
+use crate::names::{EPOCH_B, EXPECTED_LOG, is_epoch, is_log, is_segment, is_state, is_temp};
 use crate::survey::{Survey, read_stage};
 use crate::{manifest, mirrored, remedy};
 use gamekeeper_io::DiskOp;
@@ -20,6 +20,9 @@ pub struct Tenure {
     /// True if the previous process has left no manifest, so that one of its syncs may have failed.
     needs_recovery: bool,
     has_synced: bool,
+    /// Both epoch files are still those of the previous process, which may have overwritten them without a
+    /// successful sync. Recovery replaces them, and `epoch.b` last.
+    has_old_epochs: bool,
     has_failed_sync: bool,
 }
 
@@ -29,8 +32,12 @@ impl Tenure {
     /// # Errors
     /// If the decision is a refusal, or an operation fails.
     pub fn begin(fs: &mut impl FileSystem, dirs: &Dirs, lost_log: LostLog) -> io::Result<Tenure> {
-        match decide(&Survey::take(fs, dirs)?, lost_log) {
-            Decision::Start(start) => Tenure::claim(fs, dirs, start.stage, start.needs_recovery),
+        let survey = Survey::take(fs, dirs)?;
+        match decide(&survey, lost_log) {
+            Decision::Start(start) => Ok(Tenure {
+                has_old_epochs: survey.data.has(|name| name == EPOCH_B),
+                ..Tenure::claim(fs, dirs, start.stage, start.needs_recovery)?
+            }),
             Decision::Wait => Ok(Tenure::without_log(dirs)),
             Decision::Refuse(refusal) => Err(remedy::to_error(fs, dirs, refusal)),
         }
@@ -61,6 +68,7 @@ impl Tenure {
             stage: Stage::Used,
             needs_recovery: true,
             has_synced: false,
+            has_old_epochs: true,
             has_failed_sync: false,
         }
     }
@@ -136,6 +144,10 @@ impl Tenure {
                 self.has_synced = true;
                 Ok(())
             }
+            DiskOp::Rename { to, .. } => {
+                self.has_old_epochs &= !(is_ok && to == EPOCH_B);
+                return Ok(());
+            }
             DiskOp::SyncDir if is_ok => self.update_stage(fs),
             DiskOp::SyncDir => Ok(()),
             _ => return Ok(()),
@@ -198,7 +210,7 @@ impl Tenure {
             return Err(io::Error::other("a sync has failed since the start"));
         }
         if self.needs_recovery {
-            if !self.has_synced {
+            if !self.has_synced || self.has_old_epochs {
                 return Err(io::Error::other(
                     "the log has not been recovered since a crash",
                 ));

@@ -25,15 +25,21 @@ fn start(dir: &TempDir, log: &TempDir) -> io::Result<Tenure> {
     Tenure::begin(&mut Host, &pair(dir, log), LostLog::Refuse)
 }
 
-/// Starts, syncs a file as recovery does, and stops.
+/// Starts, syncs a file and replaces the epoch files as recovery does, and stops.
 fn run(dir: &TempDir, log: &TempDir) {
     let mut tenure = start(dir, log).expect("has its log");
     let sync = DiskOp::Sync {
         file: "mark".into(),
     };
-    tenure
-        .observe(&mut Host, &sync, true)
-        .expect("only takes note");
+    let rename = DiskOp::Rename {
+        from: "epoch.b.tmp".into(),
+        to: "epoch.b".into(),
+    };
+    for op in [sync, rename] {
+        tenure
+            .observe(&mut Host, &op, true)
+            .expect("only takes note");
+    }
     tenure.end(&mut Host);
 }
 

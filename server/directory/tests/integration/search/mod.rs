@@ -121,6 +121,34 @@ fn the_store_keeps_its_promises() {
     );
 }
 
+/// The sync of an epoch file fails, and the next process stops cleanly before it has replaced that file.
+#[test]
+fn a_manifest_lists_no_epoch_that_is_not_durable() {
+    check_path(
+        &[
+            974000200152,
+            974000200160,
+            974000200216,
+            974000200220,
+            974000211704,
+            974000213636,
+            974000215984,
+            974000233352,
+        ]
+        .map(|seed| seed | SERVER_BIT),
+    );
+    check_path(
+        &[
+            974000400016,
+            974000400068,
+            974000400104,
+            974000405392,
+            974000408948,
+        ]
+        .map(|seed| seed | SERVER_BIT),
+    );
+}
+
 /// The sync of an append or of a truncation fails, the next process stops cleanly, and the power fails.
 #[test]
 fn a_manifest_outlasts_a_failed_sync_of_the_previous_process() {
