@@ -47,6 +47,13 @@ impl DeferredWatches {
         Some((id, modes))
     }
 
+    /// The earliest start of a connection's watches.
+    pub fn first_start(&self, conn: ConnId) -> Option<u64> {
+        let key = |start, id| ByStart { conn, start, id };
+        let own = key(0, 0)..=key(u64::MAX, PathId::MAX);
+        self.by_start.range(own).next().map(|(key, _)| key.start)
+    }
+
     pub fn contains(&self, conn: ConnId, id: PathId) -> bool {
         let key = |start| ByPath { conn, id, start };
         let starts = key(0)..=key(u64::MAX);

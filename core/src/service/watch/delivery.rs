@@ -16,9 +16,12 @@
 //! * A connection receives its notifications in the order of the events, one for each event.
 //! * Publishing an event costs one pass over its path. Marking costs an amortised constant for each
 //!   connection that becomes behind.
-//! * Skipping a run of events that do not concern a connection takes time proportional to the
-//!   number of paths that it watches or the number of paths in the log, whichever is smaller.
+//! * The events that do not concern a connection are [skipped](skipping), at an amortised constant
+//!   cost for each notification and each event.
 
+mod skipping;
+
+use super::watchers::Change;
 use super::{Modes, PathId, RecursiveWatch, WatchTable};
 use crate::base::invariant::{Inconsistency, require, require_eq};
 use crate::base::{ConnId, Zxid, work};
@@ -26,8 +29,8 @@ use crate::base::{Inventory, Owner};
 use crate::proto::{EventType, WatcherEvent};
 use crate::service::tree::{AclList, TreeEvent};
 use bytes::Bytes;
+use skipping::Addressing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::iter::once;
 use std::mem::take;
 use std::sync::Arc;
 
@@ -44,6 +47,20 @@ pub struct Notification {
     pub frame: Bytes,
     /// The ACL that must allow the connection to read the node.
     pub acl: Arc<AclList>,
+}
+
+/// A change of a path. An event has one topic for its own path, and one for each watched ancestor.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Topic {
+    id: PathId,
+    change: Change,
+}
+
+impl Topic {
+    fn below(id: PathId) -> Topic {
+        let change = Change::Descendant;
+        Topic { id, change }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -65,8 +82,18 @@ struct LoggedEvent {
 }
 
 impl LoggedEvent {
-    fn ids(&self) -> impl Iterator<Item = PathId> {
-        once(self.id).chain(self.above.iter().copied())
+    fn topic(&self, at: usize) -> Option<Topic> {
+        match at.checked_sub(1) {
+            None => Some(Topic {
+                id: self.id,
+                change: change_of(self.event.kind),
+            }),
+            Some(ancestor) => self.above.get(ancestor).copied().map(Topic::below),
+        }
+    }
+
+    fn topics(&self) -> impl Iterator<Item = Topic> {
+        (0..).map_while(|at| self.topic(at))
     }
 
     fn bytes(&self) -> usize {
@@ -90,8 +117,9 @@ pub(super) struct EventLog {
     first: u64,
     /// The size of all events that were ever appended.
     published_bytes: u64,
-    /// The numbers of the events that concern each watched path, ascending.
-    index: BTreeMap<PathId, VecDeque<u64>>,
+    /// The numbers of the events of each topic, ascending.
+    index: BTreeMap<Topic, VecDeque<u64>>,
+    addressing: Addressing,
     /// For each ACL that the events keep in memory, by serial number: how many events have it, and
     /// its size in bytes.
     acls: BTreeMap<u64, (usize, usize)>,
@@ -142,6 +170,7 @@ impl EventLog {
         self.idle.remove(&conn);
         self.full.remove(&conn);
         self.stop(conn);
+        self.addressing.remove_conn(conn);
         if let Some(cursor) = self.behind.remove(&conn) {
             self.event_mut(cursor.next).cursors -= 1;
         }
@@ -158,6 +187,7 @@ impl EventLog {
     /// Moves a connection's cursor. A connection that reaches the end is no longer behind.
     fn advance(&mut self, conn: ConnId, from: u64, to: Cursor) {
         self.event_mut(from).cursors -= 1;
+        self.addressing.pass(conn, to.next);
         if to.next == self.end() {
             self.stop(conn);
             self.behind.remove(&conn);
@@ -209,11 +239,11 @@ impl EventLog {
         while bytes > 0
             && let Some(passed) = self.events.pop_front_if(|first| first.cursors == 0)
         {
-            for id in passed.ids() {
-                let numbers = self.index.get_mut(&id).expect("every event is indexed");
+            for topic in passed.topics() {
+                let numbers = self.index.get_mut(&topic).expect("every event is indexed");
                 numbers.pop_front();
                 if numbers.is_empty() {
-                    self.index.remove(&id);
+                    self.index.remove(&topic);
                 }
             }
             self.first += 1;
@@ -226,8 +256,9 @@ impl EventLog {
         #[rustfmt::skip]
         let EventLog {
             events, index, acls, acl_bytes, behind, idle, first: _, published_bytes: _, cursor: _,
-            wasted_visits: _, full, runnable, busy_bytes: _,
+            wasted_visits: _, full, runnable, busy_bytes: _, addressing,
         } = self;
+        addressing.add_to(inventory);
         inventory.add("watches.log.behind", Owner::Conn, behind.keys());
         inventory.add("watches.log.full", Owner::Conn, full);
         inventory.add("watches.log.runnable", Owner::Conn, runnable);
@@ -237,12 +268,12 @@ impl EventLog {
     }
 }
 
-/// Returns the watch modes that this type of event fires on the event's own path.
-fn fired_by(event: EventType) -> Modes {
+/// Returns what this type of event changes on the event's own path.
+fn change_of(event: EventType) -> Change {
     match event {
-        EventType::NodeChildrenChanged => Modes::IN_CHILD,
-        EventType::NodeDeleted => Modes::ALL,
-        EventType::NodeCreated | EventType::NodeDataChanged => Modes::IN_DATA,
+        EventType::NodeChildrenChanged => Change::Children,
+        EventType::NodeDeleted => Change::Deletion,
+        EventType::NodeCreated | EventType::NodeDataChanged => Change::Data,
     }
 }
 
@@ -253,14 +284,14 @@ impl WatchTable {
         if self.paths.is_empty() {
             return 0;
         }
-        let fires = fired_by(event.kind);
-        let (id, above) = self.resolve(&event.path, fires.has(Modes::RECURSIVE));
+        let change = change_of(event.kind);
+        let (id, above) = self.resolve(&event.path, change.modes().has(Modes::RECURSIVE));
         if above.is_empty() && !self.paths.contains_key(&id) {
             return 0;
         }
-        let mut cursors = self.mark_watchers(id, fires);
+        let mut cursors = self.mark_watchers(Topic { id, change });
         for ancestor in &above {
-            cursors += self.mark_watchers(*ancestor, Modes::RECURSIVE);
+            cursors += self.mark_watchers(Topic::below(*ancestor));
         }
         let log = &mut self.log;
         if log.behind.is_empty() {
@@ -278,8 +309,8 @@ impl WatchTable {
         };
         let number = log.end();
         let bytes = logged.bytes();
-        for id in logged.ids() {
-            log.index.entry(id).or_default().push_back(number);
+        for topic in logged.topics() {
+            log.index.entry(topic).or_default().push_back(number);
         }
         log.published_bytes += bytes as u64;
         log.events.push_back(logged);
@@ -319,20 +350,19 @@ impl WatchTable {
         (hasher.id(), above)
     }
 
-    /// Finds the connections that watch a path in one of these modes, and marks them as behind.
-    /// Their cursors start at the event that is about to be appended. Returns the number of newly
-    /// marked connections.
+    /// Marks the watchers of a topic as behind. Their cursors start at the event that is about to
+    /// be appended. Returns the number of newly marked connections.
     ///
     /// Many events can have the same watchers, so this function may repeatedly visit watchers that
     /// are already behind. Once the wasted visits have cost as much as marking every connection
     /// would, it marks every connection. Later events then need no visits until a connection has
     /// caught up.
-    fn mark_watchers(&mut self, id: PathId, modes: Modes) -> usize {
+    fn mark_watchers(&mut self, topic: Topic) -> usize {
         let log = &mut self.log;
         if log.idle.is_empty() {
             return 0;
         }
-        let Some(watched) = self.paths.get(&id) else {
+        let Some(watched) = self.paths.get(&topic.id) else {
             return 0;
         };
         let next = log.end();
@@ -343,15 +373,18 @@ impl WatchTable {
                 log.runnable.insert(conn);
             }
         };
-        let visits = watched.watchers.len();
+        let fired = watched.watchers.fired_by(topic.change);
+        let visits = fired.len();
         if log.wasted_visits + visits > VISITS_PER_MARK * log.idle.len() {
             take(&mut log.idle).into_iter().for_each(mark);
             log.wasted_visits = 0;
         } else {
             self.meter.charge(visits * work::VISIT);
-            let fired = watched.watchers.iter().filter(|w| w.modes.has(modes));
-            let marked = fired.map(|w| w.conn).filter(|conn| log.idle.remove(conn));
-            marked.for_each(mark);
+            fired
+                .iter()
+                .map(|watcher| watcher.conn)
+                .filter(|conn| log.idle.remove(conn))
+                .for_each(mark);
             log.wasted_visits += visits - (log.behind.len() - before);
         }
         let marked = log.behind.len() - before;
@@ -395,7 +428,7 @@ impl WatchTable {
         let Cursor { next: at, misses } = *self.log.behind.get(&conn)?;
         let logged = self.log.event(at);
         let id = logged.id;
-        let fires = fired_by(logged.event.kind);
+        let fires = change_of(logged.event.kind).modes();
         let mut lookups = 1;
         let modes = self.modes(conn, id);
         let is_fired = modes.has(fires)
@@ -405,6 +438,7 @@ impl WatchTable {
             });
         self.meter.charge((1 + lookups) * work::LOOKUP);
         if !is_fired {
+            self.address_events(lookups);
             let to = self.skip(conn, at + 1, misses + lookups);
             self.advance(conn, at, to);
             return None;
@@ -423,47 +457,10 @@ impl WatchTable {
         });
         let frame = frame.clone();
         let acl = acl.clone();
-        let next = at + 1;
+        self.follow_topics(conn, at);
+        let next = self.next_addressed(conn, at + 1);
         self.advance(conn, at, Cursor { next, misses: 0 });
         Some(Notification { frame, acl })
-    }
-
-    /// Returns the cursor with which to continue after a miss, which is an event that fires none of
-    /// the connection's watches. Once the misses have cost as much as [`WatchTable::search`] would,
-    /// the cursor skips to the next event on one of the connection's paths.
-    fn skip(&self, conn: ConnId, next: u64, misses: usize) -> Cursor {
-        if misses < self.search_lookups(conn) {
-            return Cursor { next, misses };
-        }
-        self.search(conn, next)
-    }
-
-    /// The number of lookups in [`WatchTable::search`].
-    fn search_lookups(&self, conn: ConnId) -> usize {
-        self.clients[&conn].paths.len().min(self.log.index.len())
-    }
-
-    /// Returns a cursor at the first event from `next` on that concerns one of the connection's
-    /// paths, or at the end of the log.
-    fn search(&self, conn: ConnId, next: u64) -> Cursor {
-        let paths = &self.clients[&conn].paths;
-        let index = &self.log.index;
-        self.meter.charge(self.search_lookups(conn) * work::LOOKUP);
-        let next_in = |numbers: &VecDeque<u64>| {
-            let at = numbers.partition_point(|number| *number < next);
-            numbers.get(at).copied()
-        };
-        let first = if paths.len() <= index.len() {
-            paths.iter().filter_map(|id| next_in(index.get(id)?)).min()
-        } else {
-            index
-                .iter()
-                .filter(|(id, _)| paths.contains(*id))
-                .filter_map(|(_, numbers)| next_in(numbers))
-                .min()
-        };
-        let next = first.unwrap_or(self.log.end());
-        Cursor { next, misses: 0 }
     }
 
     /// The next connection to notify, in round-robin order. The order is descending, because
@@ -480,7 +477,9 @@ impl WatchTable {
     /// The memory of the log, including the ACLs of its events, in bytes.
     pub fn log_bytes(&self) -> u64 {
         let log = &self.log;
-        log.events.front().map_or(0, |first| log.lag(first)) + log.acl_bytes as u64
+        log.events.front().map_or(0, |first| log.lag(first))
+            + log.acl_bytes as u64
+            + log.addressing.bytes()
     }
 
     /// True while this server is the bottleneck, so that writers may be paced: the log is large, and
@@ -629,7 +628,7 @@ mod tests {
 
     /// Fires the watches of a model that delivers every event immediately.
     fn fire(watches: &mut Vec<(&str, Modes)>, kind: EventType, path: &str) -> bool {
-        let fires = fired_by(kind);
+        let fires = change_of(kind).modes();
         let is_below = |at: &str| at == "/" || path.starts_with(&format!("{at}/"));
         let is_fired = watches.iter().any(|(at, modes)| {
             modes.has(fires) && (*at == path || *modes == Modes::RECURSIVE && is_below(at))
@@ -641,7 +640,7 @@ mod tests {
     proptest! {
         #[test]
         fn late_delivery_equals_immediate_delivery(
-            steps in prop::collection::vec((0..7, 0..CONNS, 0..PATHS.len(), 0..4usize), 0..200),
+            steps in prop::collection::vec((0..10, 0..CONNS, 0..PATHS.len(), 0..4usize), 0..400),
         ) {
             let mut table = table();
             let mut model = vec![Vec::new(); CONNS as usize];
@@ -657,7 +656,7 @@ mod tests {
                         model[at].push((path, MODES[choice]));
                     }
                     6 => table.set_socket_full(conn, choice < 2),
-                    2 => pass(&mut table, conn, &mut received[at]),
+                    2 | 7.. => pass(&mut table, conn, &mut received[at]),
                     _ => {
                         table.publish(&event(KINDS[choice], path), Zxid(zxid), Zxid(zxid - 1));
                         for (watches, expected) in model.iter_mut().zip(&mut expected) {
@@ -674,6 +673,47 @@ mod tests {
             table.trim_events();
             prop_assert!(!table.has_events() && table.log.index.is_empty());
             prop_assert_eq!(table.log_bytes(), 0);
+        }
+    }
+
+    /// The work per notification if each of `workers` watches `own` paths, which it shares with
+    /// `sharers - 1` others, and one transaction changes one path of each worker.
+    fn work_per_notification(workers: u64, own: u64, sharers: u64, modes: Modes) -> usize {
+        let mut table = WatchTable::new(WatchLimits::default(), 7, Meter::default());
+        for worker in 0..workers {
+            let conn = ConnId(worker);
+            table.add_conn(conn, [127, 0, 0, 1].into());
+            table.insert(conn, "/", Modes::DATA).unwrap();
+            for path in 0..own {
+                let path = format!("/{}-{path}", worker / sharers);
+                table.insert(conn, &path, modes).unwrap();
+            }
+        }
+        table.meter.begin_step();
+        for group in 0..workers / sharers {
+            for changed in [
+                event(EventType::NodeDeleted, &format!("/{group}-0")),
+                event(EventType::NodeChildrenChanged, "/"),
+            ] {
+                table.publish(&changed, Zxid(2), Zxid(1));
+            }
+        }
+        let mut notifications = 0;
+        while let Some(conn) = table.next_turn() {
+            notifications += usize::from(table.pass_event(conn).is_some());
+        }
+        assert_eq!(notifications as u64, workers);
+        table.meter.spent() / notifications
+    }
+
+    #[test]
+    fn the_work_of_a_notification_does_not_depend_on_other_watches() {
+        for modes in [Modes::DATA, Modes::RECURSIVE] {
+            for sharers in [1, 10] {
+                let small = work_per_notification(20, 2, sharers, modes);
+                let large = work_per_notification(400, 100, sharers, modes);
+                assert!(large < 2 * small, "{modes:?} {sharers}: {small}, {large}");
+            }
         }
     }
 

@@ -22,9 +22,8 @@ impl WatchTable {
         self.paths
             .range(after.map_or(0, |(id, _)| id)..)
             .find_map(|(&id, watched)| {
-                let watchers = &watched.watchers;
-                let next = watchers.partition_point(|watcher| Some((id, watcher.conn)) <= after);
-                watchers.get(next).map(|watcher| ListedWatch {
+                let listed = after.and_then(|(last, conn)| (last == id).then_some(conn));
+                watched.watchers.after(listed).map(|watcher| ListedWatch {
                     id,
                     path: &watched.path,
                     conn: watcher.conn,

@@ -20,6 +20,7 @@
 mod deferred;
 pub mod delivery;
 mod listing;
+mod watchers;
 
 pub use listing::ListedWatch;
 
@@ -39,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
+use watchers::{Watcher, Watchers};
 
 /// One of the two tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,28 +120,11 @@ impl IdHasher {
     }
 }
 
-/// A connection that watches a path.
-#[derive(Clone, Copy, Debug)]
-#[repr(C, packed)] // Otherwise it takes 16 bytes.
-struct Watcher {
-    conn: ConnId,
-    modes: Modes,
-}
-
-impl Watcher {
-    /// Adds modes, and returns the number of tables in which the watcher is new.
-    fn add(&mut self, modes: Modes) -> usize {
-        let before = self.modes;
-        self.modes = Modes(before.0 | modes.0);
-        self.modes.tables() - before.tables()
-    }
-}
-
 #[derive(Clone, Debug)]
 struct WatchedPath {
     path: Arc<str>,
-    /// Sorted by connection id, and never empty.
-    watchers: Vec<Watcher>,
+    /// Never empty.
+    watchers: Watchers,
 }
 
 /// What one connection watches.
@@ -306,19 +291,13 @@ impl WatchTable {
         }
         let watched = self.paths.entry(id).or_insert_with(|| WatchedPath {
             path: path.into(),
-            watchers: Vec::with_capacity(1),
-        });
-        let watchers = &mut watched.watchers;
-        let found = watchers.binary_search_by_key(&conn, |watcher| watcher.conn);
-        let at = found.unwrap_or_else(|at| {
-            let modes = Modes(0);
-            watchers.insert(at, Watcher { conn, modes });
-            at
+            watchers: Watchers::new(),
         });
         if self.log.is_behind(conn) {
+            watched.watchers.add(conn, Modes(0));
             self.deferred.push(conn, self.log.end(), id, modes);
         } else {
-            self.len += watchers[at].add(modes);
+            self.len += watched.watchers.add(conn, modes);
         }
         if modes == Modes::RECURSIVE {
             self.recursive.insert(recursive);
@@ -331,8 +310,8 @@ impl WatchTable {
         while let Some((id, modes)) = self.deferred.pop(conn, next) {
             let watched = self.paths.get_mut(&id);
             let watchers = &mut watched.expect("a deferred watch keeps its path").watchers;
-            let at = watchers.binary_search_by_key(&conn, |watcher| watcher.conn);
-            self.len += watchers[at.expect("a deferred watch keeps its watcher")].add(modes);
+            self.len += watchers.add(conn, modes);
+            self.log.follow_path(conn, id, modes);
         }
     }
 
@@ -341,7 +320,7 @@ impl WatchTable {
         let Some(WatchedPath { path, watchers }) = self.paths.get_mut(&id) else {
             return false;
         };
-        let Ok(at) = watchers.binary_search_by_key(&conn, |watcher| watcher.conn) else {
+        let Some(before) = watchers.modes(conn) else {
             return false;
         };
         let recursive = RecursiveWatch {
@@ -350,9 +329,7 @@ impl WatchTable {
             conn,
         };
         let path_bytes = path_bytes(path);
-        let before = watchers[at].modes;
         let after = Modes(before.0 & !modes.0);
-        watchers[at].modes = after;
         self.len -= before.tables() - after.tables();
         let mut refund = 0;
         if before.has(Modes::RECURSIVE)
@@ -368,10 +345,12 @@ impl WatchTable {
             .expect("a watcher's connection is registered");
         if after == Modes(0) && !self.deferred.contains(conn, id) {
             self.meter.charge(work::CHANGE);
-            watchers.remove(at);
+            watchers.remove(conn);
             client.paths.remove(&id);
             refund += path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
+        } else {
+            watchers.set(conn, after);
         }
         client.bytes -= refund;
         let of_addr = self
@@ -382,7 +361,7 @@ impl WatchTable {
         if *of_addr == 0 {
             self.addr_bytes.remove(&client.addr);
         }
-        if watchers.is_empty() {
+        if watchers.all().is_empty() {
             self.paths.remove(&id);
             self.bytes -= path_bytes;
         }
@@ -401,16 +380,17 @@ impl WatchTable {
     }
 
     fn modes(&self, conn: ConnId, id: PathId) -> Modes {
-        let watchers = self.paths.get(&id).map_or(&[][..], |at| &at.watchers);
-        let found = watchers.binary_search_by_key(&conn, |watcher| watcher.conn);
-        found.map_or(Modes(0), |at| watchers[at].modes)
+        self.paths
+            .get(&id)
+            .and_then(|watched| watched.watchers.modes(conn))
+            .unwrap_or(Modes(0))
     }
 
     /// Schedules the watches of a closed connection for removal by [`WatchTable::clean_up`]
     /// (ZOOKEEPER-3131). The connection gets no further notifications.
     pub fn remove_conn(&mut self, conn: ConnId) {
-        self.activate(conn, u64::MAX);
         self.log.remove_watcher(conn);
+        self.activate(conn, u64::MAX);
         match self.clients.get(&conn) {
             Some(client) if client.paths.is_empty() => drop(self.clients.remove(&conn)),
             Some(_) => self.closed.push(conn),
@@ -532,9 +512,9 @@ impl WatchTable {
             inventory.add(
                 "watches.paths",
                 |watcher: Watcher| Owner::Conn(watcher.conn),
-                &path.watchers,
+                path.watchers.all(),
             );
-            inventory.add_unowned_if("watches.paths", path.watchers.is_empty());
+            inventory.add_unowned_if("watches.paths", path.watchers.all().is_empty());
         }
         inventory.add(
             "watches.recursive",
