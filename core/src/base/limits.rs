@@ -276,11 +276,6 @@ pub const LINK_BACKLOG_BYTES_MAX: usize = 256 << 20;
 /// Responses up to this size, in bytes, never wait for buffer capacity.
 pub const SMALL_RESPONSE_BYTES: usize = 256;
 
-/// Maximum number of children that a response lists in ascending order, and the maximum total size
-/// of their names in bytes. Sorting more would take too long, and ZooKeeper promises no order.
-pub const SORTED_CHILDREN_MAX: usize = 100_000;
-pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
-
 /// The interval between the writes of a paced connection, in ms. The responses to these writes keep
 /// the client's session alive.
 pub const PACED_WRITE_MS: u64 = 250;

@@ -4,7 +4,7 @@
 //! In ZooKeeper: `FinalRequestProcessor`.
 
 use super::namespaces::Namespaces;
-use crate::base::limits::{SMALL_RESPONSE_BYTES, SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
+use crate::base::limits::SMALL_RESPONSE_BYTES;
 use crate::base::{ConnId, Limit, Offender, Outbox, SessionId, Zxid, work};
 use crate::jute::{Record, Writer};
 use crate::members;
@@ -285,7 +285,6 @@ fn multi_read(
     let end = tree.meter().spent() + context.work_max;
     let mut results = Vec::new();
     let mut bytes = 0;
-    let mut children = 0;
     for op in ops {
         tree.meter().charge(work::FRAME);
         let node = readable(tree, op.path(), perms::READ, context.identities);
@@ -295,9 +294,7 @@ fn multi_read(
                 ReadResult::Data(data_of(node, context.hides_config), node.stat())
             }
             (Ok(node), ReadOp::GetChildren { .. }) => {
-                children += node.child_count();
-                let names =
-                    tree.unsorted_child_names(node, context.capacity.measured_bytes - bytes);
+                let names = tree.child_names_within(node, context.capacity.measured_bytes - bytes);
                 ReadResult::Children(names.ok_or(context.capacity.beyond_measure())?)
             }
         };
@@ -314,15 +311,10 @@ fn multi_read(
         results.push(result);
     }
     context.check_capacity(bytes)?;
-    for (op, result) in ops.iter().zip(&mut results) {
+    for (op, result) in ops.iter().zip(&results) {
         let read_bytes = match result {
             ReadResult::Data(data, _) => data.map_or(0, <[u8]>::len),
-            ReadResult::Children(names) => {
-                if children <= SORTED_CHILDREN_MAX && bytes <= SORTED_NAME_BYTES_MAX {
-                    names.sort();
-                }
-                names.iter().map(|name| name.len()).sum()
-            }
+            ReadResult::Children(names) => names.iter().map(|name| name.len()).sum(),
             ReadResult::Error(_) => continue,
         };
         context.namespaces.count_read(op.path(), read_bytes);

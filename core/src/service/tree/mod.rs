@@ -25,7 +25,6 @@ pub use node::{Node, Owner, StoredStat, next_version};
 pub use nodes::PathHasher;
 pub use point_in_time::{ImportedNode, SnapshotId, TreeLoader};
 
-use crate::base::limits::{SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
 use crate::base::work::{self, Meter};
 use crate::base::{SessionId, Zxid};
 use crate::proto::{Acl, CreateOp, ErrorCode, EventType, MultiResult, Response, Stat};
@@ -190,20 +189,8 @@ impl DataTree {
     }
 
     /// The names of a node's children in UTF-8, or `None` if their encoding in a response would
-    /// exceed `bytes_max`. In that case no name is read. The names are in ascending order, unless
-    /// they exceed [`SORTED_CHILDREN_MAX`] or [`SORTED_NAME_BYTES_MAX`].
+    /// exceed `bytes_max`. As in ZooKeeper, the names are in no particular order.
     pub fn child_names_within(&self, node: &Node, bytes_max: usize) -> Option<Vec<&[u8]>> {
-        let mut names = self.unsorted_child_names(node, bytes_max)?;
-        if names.len() <= SORTED_CHILDREN_MAX
-            && names.iter().map(|name| 4 + name.len()).sum::<usize>() <= SORTED_NAME_BYTES_MAX
-        {
-            names.sort();
-        }
-        Some(names)
-    }
-
-    /// Like [`DataTree::child_names_within`], but in no particular order.
-    pub fn unsorted_child_names(&self, node: &Node, bytes_max: usize) -> Option<Vec<&[u8]>> {
         // Each name has a length prefix and at least one byte.
         if node.child_count() * 5 > bytes_max {
             return None;
@@ -228,16 +215,15 @@ impl DataTree {
         Some(names)
     }
 
-    /// The names of a node's children, in the order of [`DataTree::child_names_within`]. This
-    /// function is slower because it validates every name as UTF-8, so do not use it to serve a
-    /// client.
+    /// The names of a node's children, in ascending order. This function is slower than
+    /// [`DataTree::child_names_within`], so do not use it to serve a client.
     pub fn child_names(&self, node: &Node) -> Vec<&str> {
         let text = |name| str::from_utf8(name).expect("paths are valid UTF-8");
-        self.child_names_within(node, usize::MAX)
-            .into_iter()
-            .flatten()
-            .map(text)
-            .collect()
+        let mut names = self
+            .child_names_within(node, usize::MAX)
+            .unwrap_or_default();
+        names.sort();
+        names.into_iter().map(text).collect()
     }
 
     /// A session's ephemeral nodes, in order of their paths.
