@@ -14,11 +14,12 @@ use crate::base::{FeatureLevel, SessionId, Zxid};
 use crate::committed_log::Lineage;
 use crate::jute::{JuteError, Reader, Writer};
 use crate::members::Configuration;
-use crate::proto::Password;
+use crate::proto::{Acl, Password};
 use crate::service::session::SessionTable;
-use crate::service::tree::point_in_time::LoadError;
+use crate::service::tree::point_in_time::{LoadError, NodeReader, NodeRecord, StoredAcl};
 use crate::service::tree::{DataTree, SnapshotId, TreeLoader};
 use bytes::Bytes;
+use std::sync::Arc;
 
 const MAGIC: i32 = 0x474b_5342;
 
@@ -266,18 +267,61 @@ impl DatabaseLoader {
     }
 }
 
+/// What a record of a snapshot holds, for inspection.
+#[derive(Debug)]
+pub enum BodyItem<'a> {
+    Session { id: SessionId, timeout_ms: u32 },
+    Node(NodeRecord<'a, Arc<[Acl]>>),
+    Other,
+}
+
+/// Decodes the records of a snapshot one by one, without building or verifying a database.
+#[derive(Debug)]
+pub struct BodyReader(NodeReader<Arc<[Acl]>>);
+
+impl BodyReader {
+    /// Takes the first record. `upgrade` maps the version of an earlier format to a current one.
+    pub fn begin(record: &[u8], upgrade: fn(i32) -> i32) -> Result<BodyReader, SnapshotError> {
+        let from = &mut Reader::new(record);
+        let version = read_version(from.byte()?, from)?;
+        Ok(BodyReader(NodeReader::new(level_of(upgrade(version))?)))
+    }
+
+    pub fn read<'a>(&mut self, record: &'a [u8]) -> Result<BodyItem<'a>, SnapshotError> {
+        let from = &mut Reader::new(record);
+        Ok(match from.byte()? {
+            TAG_SESSION => BodyItem::Session {
+                id: SessionId(from.long()?),
+                timeout_ms: from.int()? as u32,
+            },
+            TAG_NODE => BodyItem::Node(self.0.read(from, |acl| match acl {
+                StoredAcl::Known(known) => known.clone(),
+                StoredAcl::New(entries) => entries.into(),
+            })?),
+            _ => BodyItem::Other,
+        })
+    }
+}
+
+fn read_version(tag: u8, from: &mut Reader<'_>) -> Result<i32, SnapshotError> {
+    if tag != TAG_BEGIN || from.int()? != MAGIC {
+        return Err(SnapshotError::NotASnapshot);
+    }
+    Ok(from.int()?)
+}
+
+fn level_of(version: i32) -> Result<FeatureLevel, SnapshotError> {
+    FeatureLevel::of_snapshot_version(version as u32)
+        .filter(|level| *level <= FeatureLevel::LATEST)
+        .ok_or(SnapshotError::Version(version))
+}
+
 fn read_begin(
     tag: u8,
     from: &mut Reader<'_>,
     hash_key: u64,
 ) -> Result<(BodyHeader, TreeLoader), SnapshotError> {
-    if tag != TAG_BEGIN || from.int()? != MAGIC {
-        return Err(SnapshotError::NotASnapshot);
-    }
-    let version = from.int()?;
-    let level = FeatureLevel::of_snapshot_version(version as u32)
-        .filter(|level| *level <= FeatureLevel::LATEST)
-        .ok_or(SnapshotError::Version(version))?;
+    let level = level_of(read_version(tag, from)?)?;
     let zxid = Zxid::from_wire(from.long()?);
     let sessions = from.long()?;
     let sessions_digest = from.long()? as u64;

@@ -127,12 +127,17 @@ fn upgrade_mark(mut file: Vec<u8>) -> Vec<u8> {
     file
 }
 
+/// The version as which a snapshot's body is read. See [`upgrade_snapshot`].
+pub fn upgrade_body_version(version: i32) -> i32 {
+    if matches!(version, 1 | 2) { 3 } else { version }
+}
+
 /// Converts a snapshot file's body to version 3. Returns the file unchanged unless it is intact and
 /// its body has an earlier version.
 ///
 /// Only the number changes, because the loader needs no Lineage record, and accepts the nodes in the
 /// order of version 1.
-pub fn upgrade_snapshot(name: &str, file: Bytes) -> Bytes {
+fn upgrade_snapshot(name: &str, file: Bytes) -> Bytes {
     const HEADER_BYTES: usize = 32;
     const BODY_VERSION: Range<usize> = HEADER_BYTES + 9..HEADER_BYTES + 13;
     let version = file.get(BODY_VERSION);

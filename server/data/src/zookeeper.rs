@@ -18,12 +18,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub const LOG_MAGIC: &[u8; 4] = b"ZKLG";
-const SNAPSHOT_MAGIC: &[u8; 4] = b"ZKSN";
+pub const SNAPSHOT_MAGIC: &[u8; 4] = b"ZKSN";
 const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const VERSION: i32 = 2;
 /// Length of the header of a log or a snapshot.
-const HEADER_BYTES: usize = 16;
+pub const HEADER_BYTES: usize = 16;
 /// A snapshot is written in pieces of about this length.
 const PIECE_BYTES: usize = 64 << 10;
 /// The version of the digest in every release since 3.6.0.
@@ -147,7 +147,7 @@ impl Snapshot {
     /// # Errors
     /// If the snapshot is incomplete or corrupt, as it may be after a crash.
     pub fn read(path: &Path) -> anyhow::Result<Snapshot> {
-        let bytes = std::fs::read(path).and_then(decompress);
+        let bytes = std::fs::read(path).and_then(|bytes| decompress(bytes, usize::MAX));
         Snapshot::parse(bytes?)
     }
 
@@ -157,7 +157,8 @@ impl Snapshot {
         Ok(Snapshot { bytes, ..snapshot })
     }
 
-    fn parse_body(bytes: &[u8], mut from: Reader<'_>) -> Result<Snapshot, JuteError> {
+    /// Reads what precedes the nodes. The result has no nodes, but [`Snapshot::next_node`] works.
+    pub fn read_tables(from: &mut Reader<'_>) -> Result<Snapshot, JuteError> {
         let mut snapshot = Snapshot::default();
         for _ in 0..from.int()? {
             let session = SessionId(from.long()?);
@@ -170,6 +171,11 @@ impl Snapshot {
             let acl = from.records()?.unwrap_or_default();
             snapshot.acls.insert(number, acl);
         }
+        Ok(snapshot)
+    }
+
+    fn parse_body(bytes: &[u8], mut from: Reader<'_>) -> Result<Snapshot, JuteError> {
+        let mut snapshot = Snapshot::read_tables(&mut from)?;
         snapshot.nodes_at = bytes.len() - from.left();
         while snapshot.next_node(&mut from)?.is_some() {}
         let end = bytes.len() - from.left();
@@ -188,7 +194,7 @@ impl Snapshot {
         iter::from_fn(next).fuse()
     }
 
-    fn next_node<'a, 'bytes: 'a>(
+    pub fn next_node<'a, 'bytes: 'a>(
         &'a self,
         from: &mut Reader<'bytes>,
     ) -> Result<Option<(&'a str, StoredNode<'a>)>, JuteError> {
@@ -221,16 +227,23 @@ fn read_digest(trailer: &[u8], sum: u32) -> Option<Digest> {
     (is_intact && version == DIGEST_VERSION && zxid != Zxid::ZERO).then_some(Digest { zxid, value })
 }
 
-/// Decompresses a snapshot. Detects the format from the content, as a download may have any name.
-fn decompress(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+pub fn is_compressed(start: &[u8]) -> bool {
+    start.starts_with(GZIP_MAGIC) || start.starts_with(SNAPPY_MAGIC)
+}
+
+/// Decompresses a snapshot, and stops once it has at least `bytes_max`. Detects the format from the
+/// content, as a download may have any name.
+pub fn decompress(bytes: Vec<u8>, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut plain = Vec::new();
     if bytes.starts_with(GZIP_MAGIC) {
-        flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain)?;
+        flate2::read::GzDecoder::new(&bytes[..])
+            .take(bytes_max as u64)
+            .read_to_end(&mut plain)?;
     } else if let Some(stream) = bytes.strip_prefix(SNAPPY_MAGIC) {
         // The stream format of snappy-java: two version numbers, and then raw blocks as buffers.
         let mut from = Reader::new(stream);
         from.take(8).map_err(io::Error::other)?;
-        while from.left() > 0 {
+        while from.left() > 0 && plain.len() < bytes_max {
             let block = from.slice().map_err(io::Error::other)?.unwrap_or_default();
             // Snappy expands data less than 32-fold. Reject a larger length before allocating it.
             if snap::raw::decompress_len(block)? > 32 * block.len() {
@@ -420,11 +433,26 @@ pub fn parse_log(bytes: &[u8]) -> anyhow::Result<Log> {
             corruption: None,
         });
     }
-    let mut from = content(bytes, LOG_MAGIC)?;
+    content(bytes, LOG_MAGIC)?;
+    parse_records(&bytes[HEADER_BYTES..], HEADER_BYTES as u64)
+}
+
+/// The length of the complete records at the front of `bytes`.
+pub fn records_len(bytes: &[u8]) -> usize {
+    let mut from = Reader::new(bytes);
+    iter::from_fn(|| next_record(&mut from).map(|_| bytes.len() - from.left()))
+        .last()
+        .unwrap_or(0)
+}
+
+/// Parses the part of a log file that begins with the record at `offset`.
+pub fn parse_records(bytes: &[u8], offset: u64) -> anyhow::Result<Log> {
+    let mut from = Reader::new(bytes);
     let mut txns = Vec::new();
-    let mut at = bytes.len() - from.left();
+    let mut used = 0;
     while let Some((sum, payload)) = next_record(&mut from) {
-        at = bytes.len() - from.left();
+        used = bytes.len() - from.left();
+        let at = offset + used as u64;
         if sum != i64::from(adler2::adler32_slice(payload)) {
             return Ok(Log {
                 txns,
@@ -435,7 +463,8 @@ pub fn parse_log(bytes: &[u8]) -> anyhow::Result<Log> {
         let txn = decode(payload);
         txns.push(txn.with_context(|| format!("the record that ends at byte {at}"))?);
     }
-    let rest = without_zeros(&bytes[at..]);
+    let at = offset + used as u64;
+    let rest = without_zeros(&bytes[used..]);
     let corruption = || format!("the log is corrupt at byte {at}, and continues afterwards");
     Ok(Log {
         txns,
@@ -503,7 +532,7 @@ fn next_record<'a>(from: &mut Reader<'a>) -> Option<(i64, &'a [u8])> {
 }
 
 /// Checks the file header and returns a reader positioned after it.
-fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> anyhow::Result<Reader<'a>> {
+pub fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> anyhow::Result<Reader<'a>> {
     let mut from = Reader::new(bytes);
     if from.take(4) != Ok(magic) || from.int() != Ok(VERSION) || from.long().is_err() {
         bail!("not a log or snapshot file");
@@ -580,9 +609,12 @@ mod tests {
             snappy.buffer(Some(&block.expect("compresses")));
         }
         for mut bytes in [gzip.finish().expect("compresses"), snappy.finish().to_vec()] {
-            assert_eq!(decompress(bytes.clone()).expect("is intact"), plain);
+            assert_eq!(
+                decompress(bytes.clone(), usize::MAX).expect("is intact"),
+                plain
+            );
             bytes.pop();
-            assert!(decompress(bytes).is_err());
+            assert!(decompress(bytes, usize::MAX).is_err());
         }
     }
 

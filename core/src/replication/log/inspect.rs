@@ -4,6 +4,7 @@ use super::epochs::EpochCopy;
 use super::interface::EpochRecord;
 use super::names::{self, FileKind};
 use super::{segment, snapshot_files};
+use crate::base::Zxid;
 use crate::base::disk::CORRUPT_PREFIX;
 use crate::committed_log::Entry;
 use bytes::Bytes;
@@ -30,6 +31,38 @@ pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
             snapshot_files::read(bytes, generation, zxid).map(FileContent::Snapshot)
         }
         _ => None,
+    }
+}
+
+pub fn is_segment(name: &str) -> bool {
+    let kind = names::parse(name.trim_start_matches(CORRUPT_PREFIX));
+    matches!(kind, FileKind::Segment(_))
+}
+
+/// What must surround the body of a snapshot file, for a reader that does not hold the whole file.
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotEnvelope {
+    generation: u64,
+    zxid: Zxid,
+}
+
+impl SnapshotEnvelope {
+    pub const TRAILER_BYTES: u64 = snapshot_files::TRAILER_BYTES;
+
+    /// Returns `None` unless this is the name of a snapshot.
+    pub fn of(name: &str) -> Option<SnapshotEnvelope> {
+        match names::parse(name.trim_start_matches(CORRUPT_PREFIX)) {
+            FileKind::Snapshot { generation, zxid } => Some(SnapshotEnvelope { generation, zxid }),
+            _ => None,
+        }
+    }
+
+    pub fn header(self) -> Bytes {
+        snapshot_files::header(self.generation, self.zxid)
+    }
+
+    pub fn trailer(self, body_len: u64, body_crc: u32) -> Bytes {
+        snapshot_files::trailer(self.generation, self.zxid, body_len, body_crc)
     }
 }
 

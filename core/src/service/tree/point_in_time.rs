@@ -17,6 +17,7 @@ use crate::base::limits::{SNAPSHOT_ACLS_MAX, SNAPSHOT_VISITS_MAX};
 use crate::base::{FeatureLevel, Zxid};
 use crate::jute::{JuteError, Reader, Record, Writer};
 use crate::proto::Acl;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
@@ -225,13 +226,82 @@ fn write_acl(acl: &AclList, acls: &mut BTreeMap<u64, i32>, out: &mut Writer) {
     }
 }
 
+/// A node as a snapshot stores it.
+#[derive(Debug)]
+pub struct NodeRecord<'a, A> {
+    pub path: Cow<'a, str>,
+    pub data: Option<&'a [u8]>,
+    pub acl: A,
+    pub stat: StoredStat,
+}
+
+/// The ACL of a [`NodeRecord`].
+#[derive(Debug)]
+pub enum StoredAcl<'a, A> {
+    /// That of an earlier node.
+    Known(&'a A),
+    New(Vec<Acl>),
+}
+
+/// Decodes the nodes of one snapshot, in their order. `A` is the caller's type for an ACL.
+#[derive(Clone, Debug)]
+pub struct NodeReader<A> {
+    acls: Vec<A>,
+    level: FeatureLevel,
+}
+
+impl<A: Clone> NodeReader<A> {
+    pub fn new(level: FeatureLevel) -> NodeReader<A> {
+        let acls = Vec::new();
+        NodeReader { acls, level }
+    }
+
+    pub fn read<'a>(
+        &mut self,
+        from: &mut Reader<'a>,
+        convert: impl FnOnce(StoredAcl<'_, A>) -> A,
+    ) -> Result<NodeRecord<'a, A>, JuteError> {
+        Ok(NodeRecord {
+            path: from.string()?,
+            data: from.slice()?,
+            acl: self.read_acl(from, convert)?,
+            stat: if self.level >= FeatureLevel::COMPACT_STATS {
+                StoredStat::read_compact(from)?
+            } else {
+                StoredStat::read(from)?
+            },
+        })
+    }
+
+    fn read_acl(
+        &mut self,
+        from: &mut Reader<'_>,
+        convert: impl FnOnce(StoredAcl<'_, A>) -> A,
+    ) -> Result<A, JuteError> {
+        let number = from.int()?;
+        let n = usize::try_from(number).map_err(|_| JuteError::BadLength(number))?;
+        if let Some(known) = self.acls.get(n) {
+            return Ok(convert(StoredAcl::Known(known)));
+        }
+        if n > self.acls.len() {
+            return Err(JuteError::BadValue(i64::from(number), "number of an ACL"));
+        }
+        let entries = from.records()?.ok_or(JuteError::UnexpectedNull)?;
+        let acl = convert(StoredAcl::New(entries));
+        // Once the table of numbered ACLs is full, an ACL is written in full for each node.
+        if number < SNAPSHOT_ACLS_MAX {
+            self.acls.push(acl.clone());
+        }
+        Ok(acl)
+    }
+}
+
 /// Builds a tree from the nodes of a snapshot.
 #[derive(Clone, Debug)]
 pub struct TreeLoader {
     tree: DataTree,
     digest: u64,
-    acls: Vec<Arc<AclList>>,
-    level: FeatureLevel,
+    reader: NodeReader<Arc<AclList>>,
 }
 
 impl TreeLoader {
@@ -240,20 +310,22 @@ impl TreeLoader {
         TreeLoader {
             tree: DataTree::empty(zxid, hash_key),
             digest,
-            acls: Vec::new(),
-            level,
+            reader: NodeReader::new(level),
         }
     }
 
     pub fn node(&mut self, from: &mut Reader<'_>) -> Result<(), LoadError> {
-        let path = from.string()?;
-        let data = from.slice()?;
-        let acl = self.read_acl(from)?;
-        let stat = if self.level >= FeatureLevel::COMPACT_STATS {
-            StoredStat::read_compact(from)?
-        } else {
-            StoredStat::read(from)?
-        };
+        let acls = &mut self.tree.acls;
+        let node = self.reader.read(from, |acl| match acl {
+            StoredAcl::Known(known) => acls.share(known.clone()),
+            StoredAcl::New(entries) => acls.intern(&entries),
+        })?;
+        let NodeRecord {
+            path,
+            data,
+            acl,
+            stat,
+        } = node;
         if path::validate(&path).is_err() {
             return Err(misplaced("the path is invalid", &path));
         }
@@ -262,25 +334,6 @@ impl TreeLoader {
         }
         self.tree.load(&path, data, acl, stat);
         Ok(())
-    }
-
-    /// Reads a node's ACL, and increments the ACL's reference count.
-    fn read_acl(&mut self, from: &mut Reader<'_>) -> Result<Arc<AclList>, JuteError> {
-        let number = from.int()?;
-        let n = usize::try_from(number).map_err(|_| JuteError::BadLength(number))?;
-        if let Some(known) = self.acls.get(n) {
-            return Ok(self.tree.acls.share(known.clone()));
-        }
-        if n > self.acls.len() {
-            return Err(JuteError::BadValue(i64::from(number), "number of an ACL"));
-        }
-        let entries: Vec<Acl> = from.records()?.ok_or(JuteError::UnexpectedNull)?;
-        let acl = self.tree.acls.intern(&entries);
-        // Once the table of numbered ACLs is full, an ACL is written in full for each node.
-        if number < SNAPSHOT_ACLS_MAX {
-            self.acls.push(acl.clone());
-        }
-        Ok(acl)
     }
 
     pub fn finish(self) -> Result<DataTree, LoadError> {

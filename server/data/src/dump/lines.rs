@@ -1,76 +1,12 @@
-//! `gamekeeper dump`: prints a Gamekeeper or Apache ZooKeeper log or snapshot as JSON lines.
+//! The JSON lines that `gamekeeper dump` prints.
 
-use super::zookeeper::{self, Snapshot};
-use crate::at;
-use crate::earlier_formats::upgrade_snapshot;
-use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::base::text::escape;
 use gamekeeper_core::members::MemberEntries;
 use gamekeeper_core::proto::Acl;
-use gamekeeper_core::replication::log::{FileContent, read_file};
-use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::StoredStat;
-use gamekeeper_core::txn::{self, Txn, TxnHeader};
+use gamekeeper_core::txn::{Txn, TxnHeader};
 use serde::Serialize;
-use std::fs;
-use std::io::{self, Write};
-use std::path::Path;
-
-/// Writes one line for each transaction, or for each session and node.
-pub fn dump(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let bytes = fs::read(path).map_err(|error| at(path, error))?;
-    let own = read_file(&name, &upgrade_snapshot(&name, Bytes::from(bytes)));
-    let lines: Vec<String> = match own {
-        Some(FileContent::Log(entries)) => {
-            let lines: Result<_, _> = entries
-                .iter()
-                .map(|entry| txn::decode(&entry.payload))
-                .map(|txn| txn.map(|(header, txn)| txn_line(&header, &txn)))
-                .collect();
-            lines.map_err(|error| at(path, error))?
-        }
-        Some(FileContent::Snapshot(body)) => {
-            let database = Database::load(&body).map_err(|error| at(path, error))?;
-            let sessions = database.sessions().iter().map(session_line);
-            let nodes = database
-                .tree()
-                .nodes()
-                .into_iter()
-                .map(|n| node_line(n.path(), n.data(), n.acl(), n.stored()));
-            sessions.chain(nodes).collect()
-        }
-        None if name.starts_with("snapshot") => {
-            let snapshot = Snapshot::read(path).map_err(|error| at(path, error))?;
-            let sessions = snapshot.sessions.iter().map(session_line);
-            let mut nodes: Vec<_> = snapshot.nodes().collect();
-            nodes.sort_by_key(|(path, _)| *path);
-            let nodes = nodes
-                .iter()
-                .map(|(path, n)| node_line(path, n.data, n.acl, &n.stat));
-            sessions.chain(nodes).collect()
-        }
-        None => {
-            let log = zookeeper::read_log(path).map_err(|error| at(path, error))?;
-            if let Some(error) = log.corruption {
-                return Err(at(path, error));
-            }
-            log.txns
-                .iter()
-                .map(|logged| txn_line(&logged.header, &logged.txn))
-                .collect()
-        }
-    };
-    for line in lines {
-        match writeln!(out, "{line}") {
-            // A reader such as `head` may close the pipe early.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            done => done?,
-        }
-    }
-    Ok(())
-}
 
 /// One line of the output. Zxids and session ids are hexadecimal strings.
 #[derive(Serialize)]
@@ -167,7 +103,7 @@ fn json(line: &Line<'_>) -> String {
     escape(&json).into_owned()
 }
 
-fn session_line((session, timeout_ms): (SessionId, u32)) -> String {
+pub fn session_line((session, timeout_ms): (SessionId, u32)) -> String {
     let session = session.to_string();
     json(&Line::Session {
         session,
@@ -175,7 +111,7 @@ fn session_line((session, timeout_ms): (SessionId, u32)) -> String {
     })
 }
 
-fn node_line(path: &str, data: Option<&[u8]>, acl: &[Acl], stat: &StoredStat) -> String {
+pub fn node_line(path: &str, data: Option<&[u8]>, acl: &[Acl], stat: &StoredStat) -> String {
     json(&Line::Node {
         path,
         data: data.map(text),
@@ -192,7 +128,7 @@ fn node_line(path: &str, data: Option<&[u8]>, acl: &[Acl], stat: &StoredStat) ->
     })
 }
 
-fn txn_line(header: &TxnHeader, txn: &Txn) -> String {
+pub fn txn_line(header: &TxnHeader, txn: &Txn) -> String {
     json(&Line::Txn {
         zxid: header.zxid.to_string(),
         time: header.time_ms,
