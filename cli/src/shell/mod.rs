@@ -17,6 +17,7 @@ mod output;
 mod pipe;
 mod prompt;
 mod quota;
+mod read_ahead;
 pub(crate) mod session;
 mod usage;
 

@@ -1,6 +1,7 @@
 //! The shell's session with the servers.
 
 use super::endpoint::Endpoint;
+use super::read_ahead::ReadAhead;
 use super::{Failure, ShellOptions};
 use crate::hosts::ConnectString;
 use gamekeeper_client::{Client, ClientConfig, ClientError, InFlight, Output, State, Tap};
@@ -11,6 +12,7 @@ use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::tls::Tls;
 use gamekeeper_workload::Chroot;
 use std::io;
+use std::mem::take;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -20,6 +22,8 @@ const BACKOFF_MS: u32 = 500;
 
 /// Maximum number of nodes that are deleted in one transaction.
 const DELETES_MAX: usize = 500;
+/// Maximum total length of their paths, which keeps the request well within a server's limits.
+const DELETED_PATH_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone)]
 pub struct Session {
@@ -154,28 +158,38 @@ impl Session {
     /// the descendants of each child.
     pub async fn subtree(&self, path: &str, watch: bool) -> Result<Vec<String>, Failure> {
         let mut found = vec![path.to_owned()];
-        let mut unread = found.clone();
-        while let Some(next) = unread.pop() {
-            let gone = Failure::of(ClientError::Server(ErrorCode::NoNode), &next);
-            let mut names = match self.children(&next, watch).await {
+        // For each node in `found`, the positions of its children there.
+        let mut children = Vec::new();
+        let mut reads = ReadAhead::start(self, path, Request::get_children, watch).await?;
+        while let Some(read) = reads.next(found.len(), |at| found[at].clone()).await? {
+            let mut names = match read.outcome {
+                Ok(Response::GetChildren { children }) => children,
+                Ok(other) => unreachable!("unexpected response type: {other:?}"),
                 // The node was deleted after its parent was read.
-                Err(error) if error == gone && next != path => continue,
-                names => names?,
+                Err(ClientError::Server(ErrorCode::NoNode)) if read.path != path => Vec::new(),
+                Err(error) => return Err(self.explain(error, &read.path)),
             };
             names.sort();
-            let parent = next.trim_end_matches('/');
-            let paths = names.iter().map(|name| format!("{parent}/{name}"));
-            unread.extend(paths.clone().rev());
-            found.extend(paths);
+            let parent = read.path.trim_end_matches('/');
+            children.push(found.len()..found.len() + names.len());
+            found.extend(names.iter().map(|name| format!("{parent}/{name}")));
         }
-        Ok(found)
+        let mut listed = vec![path.to_owned()];
+        let mut unlisted = vec![0];
+        while let Some(parent) = unlisted.pop() {
+            listed.extend(found[children[parent].clone()].iter_mut().map(take));
+            unlisted.extend(children[parent].clone().rev());
+        }
+        Ok(listed)
     }
 
     /// Deletes a node and all its descendants, children before parents.
     pub async fn delete_subtree(&self, path: &str) -> Result<(), Failure> {
         let paths = self.subtree(path, false).await?;
         let paths: Vec<&str> = paths.iter().rev().map(String::as_str).collect();
-        for paths in paths.chunks(DELETES_MAX) {
+        let longest = paths.iter().map(|path| path.len()).max().unwrap_or(1);
+        let batch = DELETED_PATH_BYTES_MAX / (self.chroot.path().len() + longest);
+        for paths in paths.chunks(batch.clamp(1, DELETES_MAX)) {
             let delete = |path: &&str| {
                 let path = (*path).into();
                 let version = -1;

@@ -6,15 +6,13 @@
 
 use super::commands::Line;
 use super::output::{Failure, Reply};
+use super::read_ahead::{Read, ReadAhead};
 use super::session::Session;
-use gamekeeper_client::{ClientError, InFlight};
+use gamekeeper_client::ClientError;
 use gamekeeper_protocol::{ErrorCode, Request, Response};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
-use std::collections::VecDeque;
 
-/// Maximum number of requests in flight.
-const WINDOW: usize = 256;
 /// Maximum number of times that a request is resent after a connection loss.
 const RETRIES_MAX: usize = 3;
 /// Default number of subtrees in each list.
@@ -41,22 +39,11 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Fa
     let listed = line.number('n')?.unwrap_or(LISTED);
     let depth = line.number('d')?.unwrap_or(u32::MAX);
     let mut tree = Tree::new(path);
-    let mut in_flight: VecDeque<(String, InFlight)> = VecDeque::new();
+    let mut reads = ReadAhead::start(session, path, Request::get_children2, false).await?;
     let mut next = 0;
-    let connected = session.connected().await;
-    connected.map_err(|error| session.explain(error, path))?;
-    while next < tree.0.len() {
-        // Refill in bursts, so that many requests share one write to the socket.
-        if in_flight.len() <= WINDOW / 2 {
-            for index in next + in_flight.len()..tree.0.len().min(next + WINDOW) {
-                let path = tree.path(index);
-                let sent = session.send(Request::get_children2(&path, false)).await;
-                let sent = sent.map_err(|error| session.explain(error, &path))?;
-                in_flight.push_back((path, sent));
-            }
-        }
-        let (path, sent) = in_flight.pop_front().expect("the next node was requested");
-        let mut outcome = sent.outcome().await.map(|(_, response)| response);
+    while let Some(Read { path, mut outcome }) =
+        reads.next(tree.0.len(), |index| tree.path(index)).await?
+    {
         if outcome == Err(ClientError::ConnectionLoss) {
             outcome = read(session, Request::get_children2(&path, false)).await;
         }
