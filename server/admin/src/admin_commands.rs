@@ -97,7 +97,7 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
     let mut response = result(command, &cfg.with_current_members(server), server, now);
     response["command"] = json!(command);
     response["error"] = response["error"].take();
-    (object(&response, lists(command)), input)
+    (object(&response, lists(command, server)), input)
 }
 
 /// Formats an object that has at least one member, followed by `more` members.
@@ -135,7 +135,7 @@ pub(crate) fn pretty(value: &Value, depth: usize) -> String {
 }
 
 /// The JSON members of a response that grow with the number of clients. Each starts with a comma.
-fn lists(command: &str) -> Vec<Part> {
+fn lists(command: &str, server: &Server) -> Vec<Part> {
     let map = |key: &str, rows: fn(Format) -> Part| {
         vec![
             format!(",\n  \"{key}\" : {{").into(),
@@ -157,12 +157,14 @@ fn lists(command: &str) -> Vec<Part> {
             parts.extend(map("session_id_to_ephemeral_paths", listing::ephemerals));
             parts
         }
-        "watch_summary" => vec![listing::watch_counts(|counts| {
-            format!(
+        "watch_summary" => {
+            let counts = server.clients().watches().data_counts();
+            let text = format!(
                 ",\n  \"num_connections\" : {},\n  \"num_paths\" : {},\n  \"num_total_watches\" : {}",
                 counts.connections, counts.paths, counts.watches
-            )
-        })],
+            );
+            vec![text.into()]
+        }
         "watches" => map("session_id_to_watched_paths", listing::watches_by_session),
         "watches_by_path" => map("path_to_session_ids", listing::watches_by_path),
         _ => Vec::new(),

@@ -5,7 +5,7 @@
 //! them.
 
 use crate::environment::ENVIRONMENT;
-use crate::listing::{self, Format, Listing, Part, WatchCounts};
+use crate::listing::{self, Format, Listing, Part};
 use crate::metrics;
 use crate::server_stats::{
     NOT_SERVING, TRACE_MASK, dir_sizes, full_version, mean_ms, ms, node_count, op_name,
@@ -15,6 +15,7 @@ use gamekeeper_config::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::clients::conn::Conn;
+use gamekeeper_core::service::watch::WatchCounts;
 use httpdate::fmt_http_date;
 use std::fmt::Write;
 use std::time::{Duration, UNIX_EPOCH};
@@ -105,17 +106,19 @@ fn list(word: &str, server: &Server) -> Option<Vec<Part>> {
         ],
         "cons" => vec![connections(false), "\n".into()],
         "dump" => dump(server),
-        "wchs" => vec![listing::watch_counts(
-            |WatchCounts {
-                 connections,
-                 paths,
-                 watches,
-             }| {
+        "wchs" => {
+            let WatchCounts {
+                connections,
+                paths,
+                watches,
+            } = server.clients().watches().data_counts();
+            vec![
                 format!(
                     "{connections} connections watching {paths} paths\nTotal watches:{watches}\n"
                 )
-            },
-        )],
+                .into(),
+            ]
+        }
         "wchc" => vec![listing::watches_by_session(Format::Lines("")), "\n".into()],
         "wchp" => vec![listing::watches_by_path(Format::Lines("")), "\n".into()],
         _ => return None,

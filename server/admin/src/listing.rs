@@ -13,20 +13,23 @@ use gamekeeper_core::server::Server;
 use gamekeeper_core::service::clients::conn::Conn;
 use gamekeeper_server::Report;
 use std::collections::VecDeque;
-use std::mem::{replace, take};
+use std::fmt::Display;
+use std::io::Write;
+use std::mem::replace;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 
 /// The size at which a chunk ends, in bytes.
 pub const CHUNK_BYTES: usize = 32 << 10;
 
 /// Maximum number of entries that are visited for one chunk, whether or not they are listed.
-const VISITS_MAX: usize = 512;
+const VISITS_MAX: usize = 2048;
 
 /// Maximum number of bytes of a path that are escaped at a time.
 const PIECE_BYTES: usize = 4096;
 
-/// Returns the parts for the next entry, which may be none, or `None` after the last entry.
-type Entries = Box<dyn FnMut(&Server, Now) -> Option<Vec<Part>> + Send>;
+/// Writes the next entries. Breaks when the chunk is full, and continues after the last entry.
+type Entries = Box<dyn FnMut(&Server, &mut Chunk<'_>) -> ControlFlow<()> + Send>;
 
 pub enum Part {
     Text(String),
@@ -55,41 +58,92 @@ impl Listing {
 
 impl Report for Listing {
     fn write_chunk(&mut self, server: &Server, now: Now, out: &mut Vec<u8>) -> bool {
-        let end = out.len() + CHUNK_BYTES;
-        let mut visits = 0;
-        while out.len() < end
-            && visits < VISITS_MAX
+        let mut chunk = Chunk {
+            end: out.len() + CHUNK_BYTES,
+            out,
+            now,
+            visits: 0,
+            later: Vec::new(),
+        };
+        while !chunk.is_full()
             && let Some(part) = self.0.pop_front()
         {
             match part {
-                Part::Text(text) => out.extend_from_slice(text.as_bytes()),
+                Part::Text(text) => chunk.text(&text),
                 Part::Path {
                     path,
                     written,
                     format,
-                } => {
-                    let upto = path.floor_char_boundary(written + PIECE_BYTES);
-                    format.write_escaped(&path[written..upto], out);
-                    if upto < path.len() {
-                        self.0.push_front(Part::Path {
-                            path,
-                            written: upto,
-                            format,
-                        });
-                    }
-                }
+                } => chunk.path(&path, written, format),
                 Part::Entries(mut entries) => {
-                    visits += 1;
-                    if let Some(parts) = entries(server, now) {
+                    if entries(server, &mut chunk).is_break() {
                         self.0.push_front(Part::Entries(entries));
-                        for part in parts.into_iter().rev() {
-                            self.0.push_front(part);
-                        }
                     }
                 }
             }
+            for part in chunk.later.drain(..).rev() {
+                self.0.push_front(part);
+            }
         }
         !self.0.is_empty()
+    }
+}
+
+pub struct Chunk<'a> {
+    out: &'a mut Vec<u8>,
+    /// The length of `out` at which the chunk is full.
+    end: usize,
+    now: Now,
+    visits: usize,
+    /// The rest of a long path, and everything that was written after it.
+    later: Vec<Part>,
+}
+
+impl Chunk<'_> {
+    fn is_full(&self) -> bool {
+        self.out.len() >= self.end || self.visits >= VISITS_MAX || !self.later.is_empty()
+    }
+
+    /// Counts a visited entry. Breaks if the next one must wait.
+    fn end_entry(&mut self) -> ControlFlow<()> {
+        self.visits += 1;
+        if self.is_full() {
+            Break(())
+        } else {
+            Continue(())
+        }
+    }
+
+    fn text(&mut self, text: &str) {
+        if self.later.is_empty() {
+            self.out.extend_from_slice(text.as_bytes());
+        } else {
+            self.later.push(text.into());
+        }
+    }
+
+    fn display(&mut self, value: impl Display) {
+        if self.later.is_empty() {
+            write!(self.out, "{value}").expect("a vector accepts every write");
+        } else {
+            self.later.push(value.to_string().into());
+        }
+    }
+
+    /// Writes one piece of a path, and leaves the rest for later.
+    fn path(&mut self, path: &Arc<str>, mut written: usize, format: Format) {
+        if self.later.is_empty() {
+            let upto = path.floor_char_boundary(written + PIECE_BYTES);
+            format.write_escaped(&path[written..upto], self.out);
+            written = upto;
+        }
+        if written < path.len() {
+            self.later.push(Part::Path {
+                path: path.clone(),
+                written,
+                format,
+            });
+        }
     }
 }
 
@@ -111,28 +165,26 @@ impl Format {
         }
     }
 
-    /// Formats a row that follows a row of the group `previous`.
-    fn row(self, row: Row, previous: Option<u128>, now: Now) -> Vec<Part> {
+    /// Writes a row that follows a row of the group `previous`.
+    fn write_row(self, row: &Row<'_>, previous: Option<u128>, chunk: &mut Chunk<'_>) {
         let (between, before, after, indent) = match self {
             Format::Lines(suffix) => ("\n", "", suffix, "\n\t"),
             Format::Json => ("\n    ],", "\n    \"", "\" : [", "\n      "),
         };
-        let mut parts: Vec<Part> = Vec::new();
         if previous != Some(row.group) {
-            parts.extend(previous.map(|_| between.into()));
-            parts.extend([before.into(), self.cell(row.heading, now), after.into()]);
+            chunk.text(previous.map_or("", |_| between));
+            chunk.text(before);
+            self.write_cell(&row.heading, chunk);
+            chunk.text(after);
         } else if self == Format::Json {
-            parts.push(",".into());
+            chunk.text(",");
         }
         let is_quoted = self == Format::Json && matches!(row.item, Cell::Path(_));
         let quote = if is_quoted { "\"" } else { "" };
-        parts.extend([
-            indent.into(),
-            quote.into(),
-            self.cell(row.item, now),
-            quote.into(),
-        ]);
-        parts
+        chunk.text(indent);
+        chunk.text(quote);
+        self.write_cell(&row.item, chunk);
+        chunk.text(quote);
     }
 
     /// The text after the last row.
@@ -143,38 +195,35 @@ impl Format {
         }
     }
 
-    fn cell(self, cell: Cell, now: Now) -> Part {
+    fn write_cell(self, cell: &Cell<'_>, chunk: &mut Chunk<'_>) {
+        let now = chunk.now;
         match (cell, self) {
-            (Cell::Path(path), format) => Part::Path {
-                path,
-                written: 0,
-                format,
-            },
-            (Cell::Session(session), Format::Lines(_)) => session.to_string().into(),
-            (Cell::Session(session), Format::Json) => session.0.to_string().into(),
+            (Cell::Path(path), format) => chunk.path(path, 0, format),
+            (Cell::Session(session), Format::Lines(_)) => chunk.display(session),
+            (Cell::Session(session), Format::Json) => chunk.display(session.0),
             (Cell::Expiry { at, sessions }, Format::Lines(_)) => {
-                format!("{sessions} expire at {}", date(at, now)).into()
+                chunk.display(format_args!("{sessions} expire at {}", date(*at, now)));
             }
-            (Cell::Expiry { at, .. }, Format::Json) => unix_ms(at, now).to_string().into(),
+            (Cell::Expiry { at, .. }, Format::Json) => chunk.display(unix_ms(*at, now)),
         }
     }
 }
 
-enum Cell {
+enum Cell<'a> {
     Session(SessionId),
-    Path(Arc<str>),
+    Path(&'a Arc<str>),
     Expiry { at: Mono, sessions: usize },
 }
 
-struct Row {
+struct Row<'a> {
     /// The id of the row's group. Consecutive rows of the same group are listed under one heading.
     group: u128,
-    heading: Cell,
-    item: Cell,
+    heading: Cell<'a>,
+    item: Cell<'a>,
 }
 
-impl Row {
-    fn of_session(session: SessionId, path: Arc<str>) -> Row {
+impl Row<'_> {
+    fn of_session(session: SessionId, path: &Arc<str>) -> Row<'_> {
         Row {
             group: session.0 as u128,
             heading: Cell::Session(session),
@@ -183,145 +232,108 @@ impl Row {
     }
 }
 
-/// Visits one entry per call. Returns `Some(None)` for an entry that is not listed, and `None` after
-/// the last entry.
-trait Cursor: FnMut(&Server) -> Option<Option<Row>> + Send + 'static {}
+/// Takes the row of an entry, or `None` for an entry that is not listed. Breaks when the chunk is full.
+type Visit<'a> = dyn FnMut(Option<Row<'_>>) -> ControlFlow<()> + 'a;
 
-impl<T: FnMut(&Server) -> Option<Option<Row>> + Send + 'static> Cursor for T {}
-
-/// Lists rows under their headings.
-fn grouped(format: Format, mut cursor: impl Cursor) -> Part {
+/// Lists rows under their headings. `cursor` visits the entries after those of its previous call.
+fn grouped(
+    format: Format,
+    mut cursor: impl FnMut(&Server, &mut Visit<'_>) -> ControlFlow<()> + Send + 'static,
+) -> Part {
     let mut group = None;
-    let mut has_ended = false;
-    Part::Entries(Box::new(move |server, now| {
-        if has_ended {
-            return None;
-        }
-        let Some(row) = cursor(server) else {
-            has_ended = true;
-            return group.map(|_| vec![format.end().into()]);
-        };
-        Some(row.map_or_else(Vec::new, |row| {
-            let previous = group.replace(row.group);
-            format.row(row, previous, now)
-        }))
+    Part::Entries(Box::new(move |server, chunk| {
+        cursor(server, &mut |row| {
+            if let Some(row) = row {
+                format.write_row(&row, group.replace(row.group), chunk);
+            }
+            chunk.end_entry()
+        })?;
+        chunk.text(group.map_or("", |_| format.end()));
+        Continue(())
     }))
-}
-
-/// Visits the watches by session. With `is_first_only`, returns one row per session.
-fn session_watches(is_first_only: bool) -> impl Cursor {
-    let mut session = None;
-    let mut conn = None;
-    let mut path = None;
-    move |server: &Server| {
-        let clients = server.clients();
-        let Some(watch) = conn.and_then(|conn| clients.watches().watch_of(conn, path)) else {
-            let (next, its_conn) = clients.session_after(session)?;
-            session = Some(next);
-            conn = Some(its_conn);
-            path = None;
-            return Some(None);
-        };
-        path = Some(watch.id);
-        conn.take_if(|_| is_first_only && watch.is_data);
-        if !watch.is_data {
-            return Some(None);
-        }
-        Some(session.map(|session| Row::of_session(session, watch.path.clone())))
-    }
-}
-
-fn path_watches() -> impl Cursor {
-    let mut last = None;
-    move |server: &Server| {
-        let watch = server.clients().watches().watch_after(last)?;
-        last = Some((watch.id, watch.conn));
-        if !watch.is_data {
-            return Some(None);
-        }
-        let conn = server.clients().conn(watch.conn);
-        Some(conn.map(|conn| Row {
-            group: watch.id,
-            heading: Cell::Path(watch.path.clone()),
-            item: Cell::Session(conn.session_id()),
-        }))
-    }
 }
 
 /// The sessions with data watches, and the paths that each watches.
 pub fn watches_by_session(format: Format) -> Part {
-    grouped(format, session_watches(false))
+    let mut current = None;
+    let mut path = None;
+    grouped(format, move |server, visit| {
+        let clients = server.clients();
+        loop {
+            if let Some((session, conn)) = current {
+                for watch in clients.watches().watches_of(conn, path) {
+                    path = Some(watch.id);
+                    visit(watch.is_data.then(|| Row::of_session(session, watch.path)))?;
+                }
+            }
+            current = clients.session_after(current.map(|(session, _)| session));
+            path = None;
+            if current.is_none() {
+                return Continue(());
+            }
+            visit(None)?;
+        }
+    })
 }
 
 /// The paths with data watches, and the sessions that watch each.
 pub fn watches_by_path(format: Format) -> Part {
-    grouped(format, path_watches())
-}
-
-/// The number of data watches, and the numbers of connections and paths that have one.
-#[derive(Default)]
-pub struct WatchCounts {
-    pub connections: usize,
-    pub paths: usize,
-    pub watches: usize,
-}
-
-pub fn watch_counts(format: fn(WatchCounts) -> String) -> Part {
-    let mut by_session = Some(session_watches(true));
-    let mut by_path = Some(path_watches());
-    let mut counts = WatchCounts::default();
-    let mut path = None;
-    Part::Entries(Box::new(move |server, _| {
-        if let Some(cursor) = &mut by_session {
-            match cursor(server) {
-                Some(row) => counts.connections += usize::from(row.is_some()),
-                None => by_session = None,
-            }
-            return Some(Vec::new());
+    let mut last = None;
+    grouped(format, move |server, visit| {
+        let clients = server.clients();
+        for watch in clients.watches().watches_after(last) {
+            last = Some((watch.id, watch.conn));
+            let conn = watch.is_data.then(|| clients.conn(watch.conn)).flatten();
+            visit(conn.map(|conn| Row {
+                group: watch.id,
+                heading: Cell::Path(watch.path),
+                item: Cell::Session(conn.session_id()),
+            }))?;
         }
-        let Some(row) = by_path.as_mut()?(server) else {
-            by_path = None;
-            return Some(vec![format(take(&mut counts)).into()]);
-        };
-        if let Some(row) = row {
-            counts.paths += usize::from(path.replace(row.group) != Some(row.group));
-            counts.watches += 1;
-        }
-        Some(Vec::new())
-    }))
+        Continue(())
+    })
 }
 
 /// The sessions with ephemeral nodes, and the paths of those nodes.
 pub fn ephemerals(format: Format) -> Part {
     let mut last = None;
-    grouped(format, move |server: &Server| {
-        last = server.database().tree().ephemeral_after(last.as_ref());
-        let (owner, path) = last.clone()?;
-        Some(Some(Row::of_session(owner, path)))
+    grouped(format, move |server, visit| {
+        while let Some(next) = server.database().tree().ephemeral_after(last.as_ref()) {
+            let (owner, path) = last.insert(next);
+            visit(Some(Row::of_session(*owner, path)))?;
+        }
+        Continue(())
     })
 }
 
 /// On a leader: the times at which sessions expire, and those sessions.
 pub fn expiries(format: Format) -> Part {
     let mut last = None;
-    grouped(format, move |server: &Server| {
-        let ((at, session), sessions) = server.proposer()?.sessions().expiry_after(last)?;
-        last = Some((at, session));
-        Some(Some(Row {
-            group: at.0.into(),
-            heading: Cell::Expiry { at, sessions },
-            item: Cell::Session(session),
-        }))
+    grouped(format, move |server, visit| {
+        while let Some(proposer) = server.proposer()
+            && let Some(((at, session), sessions)) = proposer.sessions().expiry_after(last)
+        {
+            last = Some((at, session));
+            visit(Some(Row {
+                group: at.0.into(),
+                heading: Cell::Expiry { at, sessions },
+                item: Cell::Session(session),
+            }))?;
+        }
+        Continue(())
     })
 }
 
 /// One line for each session of the ensemble, with its timeout.
 pub fn sessions() -> Part {
     let mut last = None;
-    Part::Entries(Box::new(move |server, _| {
-        let (session, timeout_ms) = server.database().sessions().session_after(last)?;
-        last = Some(session);
-        Some(vec![format!("{session}\t{timeout_ms}ms\n").into()])
+    Part::Entries(Box::new(move |server, chunk| {
+        while let Some((session, timeout_ms)) = server.database().sessions().session_after(last) {
+            last = Some(session);
+            chunk.display(format_args!("{session}\t{timeout_ms}ms\n"));
+            chunk.end_entry()?;
+        }
+        Continue(())
     }))
 }
 
@@ -332,12 +344,13 @@ pub fn connections(
 ) -> Part {
     let mut last = None;
     let mut before = "";
-    Part::Entries(Box::new(move |server, now| {
-        let (id, conn) = server.clients().conn_after(last)?;
-        last = Some(id);
-        Some(vec![
-            replace(&mut before, separator).into(),
-            format(conn, now).into(),
-        ])
+    Part::Entries(Box::new(move |server, chunk| {
+        while let Some((id, conn)) = server.clients().conn_after(last) {
+            last = Some(id);
+            chunk.text(replace(&mut before, separator));
+            chunk.text(&format(conn, chunk.now));
+            chunk.end_entry()?;
+        }
+        Continue(())
     }))
 }

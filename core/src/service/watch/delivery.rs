@@ -670,6 +670,15 @@ mod tests {
                 pass(&mut table, conn, &mut received[conn.0 as usize]);
             }
             prop_assert_eq!(received, expected);
+            let data: BTreeSet<(usize, &str)> = (0..)
+                .zip(&model)
+                .flat_map(|(conn, watches)| watches.iter().map(move |watch| (conn, watch)))
+                .filter_map(|(conn, (path, modes))| (*modes != Modes::CHILD).then_some((conn, *path)))
+                .collect();
+            let counts = table.data_counts();
+            prop_assert_eq!(counts.watches, data.len());
+            prop_assert_eq!(counts.connections, BTreeSet::from_iter(data.iter().map(|watch| watch.0)).len());
+            prop_assert_eq!(counts.paths, BTreeSet::from_iter(data.iter().map(|watch| watch.1)).len());
             table.trim_events();
             prop_assert!(!table.has_events() && table.log.index.is_empty());
             prop_assert_eq!(table.log_bytes(), 0);

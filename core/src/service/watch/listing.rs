@@ -1,8 +1,10 @@
-//! Cursors over the watches, for listings that take many steps. Each call costs a few lookups, and
+//! Cursors over the watches, for listings that take many steps. Each item costs a few lookups, and
 //! a cursor stays valid whatever changes between two calls. Paths are in the order of their ids.
 
+use super::watchers::Watcher;
 use super::{Modes, PathId, WatchTable};
 use crate::base::ConnId;
+use std::iter::successors;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -16,14 +18,31 @@ pub struct ListedWatch<'a> {
     pub is_data: bool,
 }
 
+/// The number of watches in ZooKeeper's `dataWatches`, and of the connections and paths that have
+/// one. Those of a closed connection count until they are removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct WatchCounts {
+    pub connections: usize,
+    pub paths: usize,
+    pub watches: usize,
+}
+
 impl WatchTable {
-    /// The watch that follows `after`, or the first one, ordered by path and then by connection.
-    pub fn watch_after(&self, after: Option<(PathId, ConnId)>) -> Option<ListedWatch<'_>> {
+    pub fn data_counts(&self) -> WatchCounts {
+        self.counts.data
+    }
+
+    /// The watches that follow `after`, or all, ordered by path and then by connection.
+    pub fn watches_after(
+        &self,
+        after: Option<(PathId, ConnId)>,
+    ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
         self.paths
             .range(after.map_or(0, |(id, _)| id)..)
-            .find_map(|(&id, watched)| {
+            .flat_map(move |(&id, watched)| {
                 let listed = after.and_then(|(last, conn)| (last == id).then_some(conn));
-                watched.watchers.after(listed).map(|watcher| ListedWatch {
+                let next = |last: &Watcher| watched.watchers.after(Some(last.conn));
+                successors(watched.watchers.after(listed), next).map(move |watcher| ListedWatch {
                     id,
                     path: &watched.path,
                     conn: watcher.conn,
@@ -32,18 +51,30 @@ impl WatchTable {
             })
     }
 
-    /// Returns a connection's next watch after the path `after`, or its first watch if `after` is
-    /// `None`.
-    pub fn watch_of(&self, conn: ConnId, after: Option<PathId>) -> Option<ListedWatch<'_>> {
-        let paths = &self.clients.get(&conn)?.paths;
-        let &id = paths
-            .range((after.map_or(Unbounded, Excluded), Unbounded))
-            .next()?;
-        Some(ListedWatch {
-            id,
-            path: &self.paths.get(&id)?.path,
-            conn,
-            is_data: self.modes(conn, id).has(Modes::IN_DATA),
-        })
+    /// A connection's watches after the path `after`, or all of them.
+    pub fn watches_of(
+        &self,
+        conn: ConnId,
+        after: Option<PathId>,
+    ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
+        let later = (after.map_or(Unbounded, Excluded), Unbounded);
+        let mut all = self.paths.range(later);
+        self.clients
+            .get(&conn)
+            .into_iter()
+            .flat_map(move |client| client.paths.range(later))
+            .filter_map(move |&id| {
+                // If the connection watches most paths, the next one spares a search.
+                let (_, watched) = all.next().filter(|(next, _)| **next == id).or_else(|| {
+                    all = self.paths.range(id..);
+                    all.next()
+                })?;
+                Some(ListedWatch {
+                    id,
+                    path: &watched.path,
+                    conn,
+                    is_data: watched.watchers.modes(conn)?.has(Modes::IN_DATA),
+                })
+            })
     }
 }

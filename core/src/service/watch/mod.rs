@@ -22,7 +22,7 @@ pub mod delivery;
 mod listing;
 mod watchers;
 
-pub use listing::ListedWatch;
+pub use listing::{ListedWatch, WatchCounts};
 
 use crate::base::fair_queue::client_key;
 use crate::base::limits::{
@@ -36,11 +36,12 @@ use crate::proto::{AddWatchMode, EventType, SetWatches, WatcherEvent, WatcherTyp
 use crate::service::tree::PathHasher;
 use deferred::DeferredWatches;
 use delivery::EventLog;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
-use watchers::{Watcher, Watchers};
+use watchers::{Change, Watcher, Watchers};
 
 /// One of the two tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -135,6 +136,49 @@ struct Client {
     paths: BTreeSet<PathId>,
     /// The memory that its watches would use if no other connection watched the same paths.
     bytes: usize,
+    /// The number of its watches in the data table.
+    data_watches: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    /// Number of watches in both tables.
+    len: usize,
+    data: WatchCounts,
+}
+
+impl Counts {
+    /// Replaces the active modes of a watcher, which were `before`. `None` removes the watcher.
+    fn update(
+        &mut self,
+        client: &mut Client,
+        watchers: &mut Watchers,
+        before: Watcher,
+        after: Option<Modes>,
+    ) {
+        match after {
+            Some(modes) => watchers.set(before.conn, modes),
+            None => watchers.remove(before.conn),
+        }
+        let after = after.unwrap_or(Modes(0));
+        self.len = self.len + after.tables() - before.modes.tables();
+        let of_path = || watchers.fired_by(Change::Data).len();
+        match (before.modes.has(Modes::IN_DATA), after.has(Modes::IN_DATA)) {
+            (false, true) => {
+                client.data_watches += 1;
+                self.data.watches += 1;
+                self.data.connections += usize::from(client.data_watches == 1);
+                self.data.paths += usize::from(of_path() == 1);
+            }
+            (true, false) => {
+                client.data_watches -= 1;
+                self.data.watches -= 1;
+                self.data.connections -= usize::from(client.data_watches == 0);
+                self.data.paths -= usize::from(of_path() == 0);
+            }
+            (false, false) | (true, true) => {}
+        }
+    }
 }
 
 /// A watch was not registered, because it would exceed [`WatchLimits`].
@@ -163,8 +207,7 @@ pub struct WatchTable {
     addr_bytes: BTreeMap<IpAddr, usize>,
     /// The memory used by all watches, in bytes.
     bytes: usize,
-    /// Number of watches in both tables.
-    len: usize,
+    counts: Counts,
     /// Watches that were rejected since the start.
     rejected: u64,
     deferred: DeferredWatches,
@@ -188,7 +231,7 @@ impl WatchTable {
             closed: Vec::new(),
             addr_bytes: BTreeMap::new(),
             bytes: 0,
-            len: 0,
+            counts: Counts::default(),
             rejected: 0,
             deferred: DeferredWatches::default(),
             log: EventLog::default(),
@@ -215,10 +258,13 @@ impl WatchTable {
 
     /// Registers a connection, so that it can set watches.
     pub fn add_conn(&mut self, conn: ConnId, addr: IpAddr) {
-        let addr = client_key(addr);
-        let paths = BTreeSet::new();
-        let bytes = 0;
-        self.clients.insert(conn, Client { addr, paths, bytes });
+        let client = Client {
+            addr: client_key(addr),
+            paths: BTreeSet::new(),
+            bytes: 0,
+            data_watches: 0,
+        };
+        self.clients.insert(conn, client);
     }
 
     /// Adds a one-shot watch. Adding it again changes nothing.
@@ -258,13 +304,18 @@ impl WatchTable {
             id,
             conn,
         };
-        let is_new = !client.paths.contains(&id);
+        let entry = self.paths.entry(id);
+        let active = match &entry {
+            Entry::Occupied(watched) => watched.get().watchers.modes(conn),
+            Entry::Vacant(_) => None,
+        };
+        let is_new = active.is_none();
         // The connection is charged for a path that others watch too, but the table is not.
         let mut alone = 0;
         let mut more = 0;
         if is_new {
             alone += path_bytes(path) + WATCH_BYTES;
-            more += if self.paths.contains_key(&id) {
+            more += if matches!(entry, Entry::Occupied(_)) {
                 WATCH_BYTES
             } else {
                 alone
@@ -289,16 +340,22 @@ impl WatchTable {
             self.log.add_watcher(conn);
             client.paths.insert(id);
         }
-        let watched = self.paths.entry(id).or_insert_with(|| WatchedPath {
+        let watched = entry.or_insert_with(|| WatchedPath {
             path: path.into(),
             watchers: Watchers::new(),
         });
+        let before = Watcher {
+            conn,
+            modes: active.unwrap_or(Modes(0)),
+        };
+        let mut after = before.modes;
         if self.log.is_behind(conn) {
-            watched.watchers.add(conn, Modes(0));
             self.deferred.push(conn, self.log.end(), id, modes);
         } else {
-            self.len += watched.watchers.add(conn, modes);
+            after.0 |= modes.0;
         }
+        self.counts
+            .update(client, &mut watched.watchers, before, Some(after));
         if modes == Modes::RECURSIVE {
             self.recursive.insert(recursive);
         }
@@ -310,16 +367,29 @@ impl WatchTable {
         while let Some((id, modes)) = self.deferred.pop(conn, next) {
             let watched = self.paths.get_mut(&id);
             let watchers = &mut watched.expect("a deferred watch keeps its path").watchers;
-            self.len += watchers.add(conn, modes);
+            let active = watchers
+                .modes(conn)
+                .expect("a deferred watch keeps its watcher");
+            let before = Watcher {
+                conn,
+                modes: active,
+            };
+            let client = self
+                .clients
+                .get_mut(&conn)
+                .expect("a watcher's connection is registered");
+            self.counts
+                .update(client, watchers, before, Some(Modes(active.0 | modes.0)));
             self.log.follow_path(conn, id, modes);
         }
     }
 
     /// Removes these modes at a path from a connection. Returns false if none were set.
     fn take(&mut self, id: PathId, conn: ConnId, modes: Modes) -> bool {
-        let Some(WatchedPath { path, watchers }) = self.paths.get_mut(&id) else {
+        let Entry::Occupied(mut entry) = self.paths.entry(id) else {
             return false;
         };
+        let WatchedPath { path, watchers } = entry.get_mut();
         let Some(before) = watchers.modes(conn) else {
             return false;
         };
@@ -330,7 +400,6 @@ impl WatchTable {
         };
         let path_bytes = path_bytes(path);
         let after = Modes(before.0 & !modes.0);
-        self.len -= before.tables() - after.tables();
         let mut refund = 0;
         if before.has(Modes::RECURSIVE)
             && !after.has(Modes::RECURSIVE)
@@ -343,14 +412,18 @@ impl WatchTable {
             .clients
             .get_mut(&conn)
             .expect("a watcher's connection is registered");
-        if after == Modes(0) && !self.deferred.contains(conn, id) {
+        let is_left = after != Modes(0) || self.deferred.contains(conn, id);
+        let watcher = Watcher {
+            conn,
+            modes: before,
+        };
+        self.counts
+            .update(client, watchers, watcher, is_left.then_some(after));
+        if !is_left {
             self.meter.charge(work::CHANGE);
-            watchers.remove(conn);
             client.paths.remove(&id);
             refund += path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
-        } else {
-            watchers.set(conn, after);
         }
         client.bytes -= refund;
         let of_addr = self
@@ -362,7 +435,7 @@ impl WatchTable {
             self.addr_bytes.remove(&client.addr);
         }
         if watchers.all().is_empty() {
-            self.paths.remove(&id);
+            entry.remove();
             self.bytes -= path_bytes;
         }
         before != after
@@ -450,17 +523,23 @@ impl WatchTable {
             missed.push(WatcherEvent { kind, path });
             Ok(())
         };
-        let data = lists.data.iter().map(|path| (List::Data, path));
-        let exist = lists.exist.iter().map(|path| (List::Exist, path));
-        let child = lists.child.iter().map(|path| (List::Child, path));
-        let persistent = lists.persistent.iter().map(|path| (List::Persistent, path));
-        let recursive = lists.recursive.iter().map(|path| (List::Recursive, path));
-        let all = data
-            .chain(exist)
-            .chain(child)
-            .chain(persistent)
-            .chain(recursive);
-        let mut left = all.skip(progress.0).take(WATCHES_PER_STEP).peekable();
+        let mut done = progress.0;
+        let all = [
+            (List::Data, &lists.data),
+            (List::Exist, &lists.exist),
+            (List::Child, &lists.child),
+            (List::Persistent, &lists.persistent),
+            (List::Recursive, &lists.recursive),
+        ];
+        let mut left = all
+            .into_iter()
+            .flat_map(|(list, paths)| {
+                let skipped = done.min(paths.len());
+                done -= skipped;
+                paths[skipped..].iter().map(move |path| (list, path))
+            })
+            .take(WATCHES_PER_STEP)
+            .peekable();
         if left.peek().is_none() {
             return Ok(None);
         }
@@ -495,17 +574,17 @@ impl WatchTable {
     }
 
     pub fn len(&self) -> usize {
-        self.len
+        self.counts.len
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.counts.len == 0
     }
 
     pub(crate) fn add_to(&self, inventory: &mut Inventory) {
         #[rustfmt::skip]
         let WatchTable {
-            paths, recursive, clients, closed, addr_bytes, bytes, len, log, limits: _, hasher: _,
+            paths, recursive, clients, closed, addr_bytes, bytes, counts, log, limits: _, hasher: _,
             rejected: _, meter: _, deferred,
         } = self;
         for path in paths.values() {
@@ -524,7 +603,7 @@ impl WatchTable {
         inventory.add("watches.clients", Owner::Conn, clients.keys());
         inventory.add("watches.closed", Owner::Conn, closed);
         inventory.add("watches.addr_bytes", Owner::Address, addr_bytes.keys());
-        inventory.add_unowned_if("watches.bytes", paths.is_empty() && bytes + len > 0);
+        inventory.add_unowned_if("watches.bytes", paths.is_empty() && bytes + counts.len > 0);
         deferred.add_to(inventory);
         log.add_to(inventory);
     }

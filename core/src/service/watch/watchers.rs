@@ -112,15 +112,7 @@ impl Watchers {
         candidates.min_by_key(|watcher| watcher.conn).copied()
     }
 
-    /// Adds modes to a connection, which becomes a watcher even if they are empty. Returns the
-    /// number of tables in which the watcher is new.
-    pub fn add(&mut self, conn: ConnId, modes: Modes) -> usize {
-        let before = self.modes(conn).unwrap_or(Modes(0));
-        let after = Modes(before.0 | modes.0);
-        self.set(conn, after);
-        after.tables() - before.tables()
-    }
-
+    /// Sets the modes of a connection, which becomes a watcher even if they are empty.
     pub fn set(&mut self, conn: ConnId, modes: Modes) {
         let class = Class::of(modes);
         if let Some(at) = self.position(conn) {
@@ -182,8 +174,8 @@ mod tests {
                     prop_assert_eq!(watchers.modes(conn), model.remove(&conn).map(Modes));
                     watchers.remove(conn);
                 } else {
-                    watchers.add(conn, Modes(bits));
-                    *model.entry(conn).or_default() |= bits;
+                    watchers.set(conn, Modes(bits));
+                    model.insert(conn, bits);
                 }
             }
             let listed: Vec<_> = successors(watchers.after(None), |last| watchers.after(Some(last.conn)))
