@@ -262,7 +262,7 @@ pub fn watches_by_session(format: Format) -> Part {
         loop {
             if let Some((session, conn)) = current {
                 for watch in clients.watches().watches_of(conn, path) {
-                    path = Some(watch.id);
+                    path = Some(watch.number);
                     visit(watch.is_data.then(|| Row::of_session(session, watch.path)))?;
                 }
             }
@@ -282,10 +282,10 @@ pub fn watches_by_path(format: Format) -> Part {
     grouped(format, move |server, visit| {
         let clients = server.clients();
         for watch in clients.watches().watches_after(last) {
-            last = Some((watch.id, watch.conn));
+            last = Some((watch.number, watch.conn));
             let conn = watch.is_data.then(|| clients.conn(watch.conn)).flatten();
             visit(conn.map(|conn| Row {
-                group: watch.id,
+                group: watch.number.0.into(),
                 heading: Cell::Path(watch.path),
                 item: Cell::Session(conn.session_id()),
             }))?;

@@ -286,7 +286,7 @@ impl WatchTable {
         }
         let change = change_of(event.kind);
         let (id, above) = self.resolve(&event.path, change.modes().has(Modes::RECURSIVE));
-        if above.is_empty() && !self.paths.contains_key(&id) {
+        if above.is_empty() && self.paths.get(id).is_none() {
             return 0;
         }
         let mut cursors = self.mark_watchers(Topic { id, change });
@@ -344,7 +344,7 @@ impl WatchTable {
             read = end;
             len = end + 1;
             let id = hasher.id();
-            above.extend(self.paths.contains_key(&id).then_some(id));
+            above.extend(self.paths.get(id).map(|_| id));
         }
         hasher.push(&path[read..]);
         (hasher.id(), above)
@@ -362,7 +362,7 @@ impl WatchTable {
         if log.idle.is_empty() {
             return 0;
         }
-        let Some(watched) = self.paths.get(&topic.id) else {
+        let Some(watched) = self.paths.get(topic.id) else {
             return 0;
         };
         let next = log.end();

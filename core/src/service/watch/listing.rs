@@ -1,8 +1,8 @@
 //! Cursors over the watches, for listings that take many steps. Each item costs a few lookups, and
-//! a cursor stays valid whatever changes between two calls. Paths are in the order of their ids.
+//! a cursor stays valid whatever changes between two calls. Paths are in the order of their numbers.
 
 use super::watchers::Watcher;
-use super::{Modes, PathId, WatchTable};
+use super::{Modes, PathNumber, WatchTable};
 use crate::base::ConnId;
 use std::iter::successors;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The watches of one connection on one path.
 #[derive(Clone, Copy, Debug)]
 pub struct ListedWatch<'a> {
-    pub id: PathId,
+    pub number: PathNumber,
     pub path: &'a Arc<str>,
     pub conn: ConnId,
     /// Whether ZooKeeper would keep one of these watches in `dataWatches`, the only table it lists.
@@ -35,15 +35,15 @@ impl WatchTable {
     /// The watches that follow `after`, or all, ordered by path and then by connection.
     pub fn watches_after(
         &self,
-        after: Option<(PathId, ConnId)>,
+        after: Option<(PathNumber, ConnId)>,
     ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
         self.paths
-            .range(after.map_or(0, |(id, _)| id)..)
-            .flat_map(move |(&id, watched)| {
-                let listed = after.and_then(|(last, conn)| (last == id).then_some(conn));
+            .starting_at(after.map_or_default(|(number, _)| number))
+            .flat_map(move |(number, watched)| {
+                let listed = after.and_then(|(last, conn)| (last == number).then_some(conn));
                 let next = |last: &Watcher| watched.watchers.after(Some(last.conn));
                 successors(watched.watchers.after(listed), next).map(move |watcher| ListedWatch {
-                    id,
+                    number,
                     path: &watched.path,
                     conn: watcher.conn,
                     is_data: watcher.modes.has(Modes::IN_DATA),
@@ -55,22 +55,23 @@ impl WatchTable {
     pub fn watches_of(
         &self,
         conn: ConnId,
-        after: Option<PathId>,
+        after: Option<PathNumber>,
     ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
         let later = (after.map_or(Unbounded, Excluded), Unbounded);
-        let mut all = self.paths.range(later);
+        let mut all = self.paths.starting_at(after.unwrap_or_default());
         self.clients
             .get(&conn)
             .into_iter()
             .flat_map(move |client| client.paths.range(later))
-            .filter_map(move |&id| {
-                // If the connection watches most paths, the next one spares a search.
-                let (_, watched) = all.next().filter(|(next, _)| **next == id).or_else(|| {
-                    all = self.paths.range(id..);
-                    all.next()
-                })?;
+            .filter_map(move |&number| {
+                // Paths that were first watched together are adjacent, which spares a search.
+                let (_, watched) =
+                    all.next().filter(|(next, _)| *next == number).or_else(|| {
+                        all = self.paths.starting_at(number);
+                        all.next()
+                    })?;
                 Some(ListedWatch {
-                    id,
+                    number,
                     path: &watched.path,
                     conn,
                     is_data: watched.watchers.modes(conn)?.has(Modes::IN_DATA),

@@ -20,9 +20,11 @@
 mod deferred;
 pub mod delivery;
 mod listing;
+mod paths;
 mod watchers;
 
 pub use listing::{ListedWatch, WatchCounts};
+pub use paths::PathNumber;
 
 use crate::base::fair_queue::client_key;
 use crate::base::limits::{
@@ -36,7 +38,7 @@ use crate::proto::{AddWatchMode, EventType, SetWatches, WatcherEvent, WatcherTyp
 use crate::service::tree::PathHasher;
 use deferred::DeferredWatches;
 use delivery::EventLog;
-use std::collections::btree_map::Entry;
+use paths::{WatchedPath, WatchedPaths};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::net::IpAddr;
@@ -121,19 +123,12 @@ impl IdHasher {
     }
 }
 
-#[derive(Clone, Debug)]
-struct WatchedPath {
-    path: Arc<str>,
-    /// Never empty.
-    watchers: Watchers,
-}
-
 /// What one connection watches.
 #[derive(Clone, Debug)]
 struct Client {
     /// The [`client_key`] of its address.
     addr: IpAddr,
-    paths: BTreeSet<PathId>,
+    paths: BTreeSet<PathNumber>,
     /// The memory that its watches would use if no other connection watched the same paths.
     bytes: usize,
     /// The number of its watches in the data table.
@@ -196,7 +191,7 @@ struct RecursiveWatch {
 pub struct WatchTable {
     limits: WatchLimits,
     hasher: IdHasher,
-    paths: BTreeMap<PathId, WatchedPath>,
+    paths: WatchedPaths,
     /// The recursive watches, ordered by path length. An event checks only those ancestors of its
     /// path that have one of these lengths.
     recursive: BTreeSet<RecursiveWatch>,
@@ -225,7 +220,7 @@ impl WatchTable {
         WatchTable {
             limits,
             hasher: IdHasher::new(hash_key),
-            paths: BTreeMap::new(),
+            paths: WatchedPaths::new(),
             recursive: BTreeSet::new(),
             clients: BTreeMap::new(),
             closed: Vec::new(),
@@ -304,22 +299,16 @@ impl WatchTable {
             id,
             conn,
         };
-        let entry = self.paths.entry(id);
-        let active = match &entry {
-            Entry::Occupied(watched) => watched.get().watchers.modes(conn),
-            Entry::Vacant(_) => None,
-        };
+        let found = self.paths.find(id);
+        let active = found.and_then(|(_, watched)| watched.watchers.modes(conn));
+        let known = found.map(|(number, _)| number);
         let is_new = active.is_none();
         // The connection is charged for a path that others watch too, but the table is not.
         let mut alone = 0;
         let mut more = 0;
         if is_new {
             alone += path_bytes(path) + WATCH_BYTES;
-            more += if matches!(entry, Entry::Occupied(_)) {
-                WATCH_BYTES
-            } else {
-                alone
-            };
+            more += if known.is_some() { WATCH_BYTES } else { alone };
         }
         if modes == Modes::RECURSIVE && !self.recursive.contains(&recursive) {
             alone += RECURSIVE_WATCH_BYTES;
@@ -336,14 +325,14 @@ impl WatchTable {
             self.addr_bytes.insert(client.addr, of_addr + alone);
             self.bytes += more;
         }
+        let (number, watched) = match known {
+            Some(number) => (number, self.paths.at_mut(number)),
+            None => self.paths.insert(id, path),
+        };
         if is_new {
             self.log.add_watcher(conn);
-            client.paths.insert(id);
+            client.paths.insert(number);
         }
-        let watched = entry.or_insert_with(|| WatchedPath {
-            path: path.into(),
-            watchers: Watchers::new(),
-        });
         let before = Watcher {
             conn,
             modes: active.unwrap_or(Modes(0)),
@@ -365,8 +354,11 @@ impl WatchTable {
     /// Activates the deferred watches of a connection whose next event has this number.
     fn activate(&mut self, conn: ConnId, next: u64) {
         while let Some((id, modes)) = self.deferred.pop(conn, next) {
-            let watched = self.paths.get_mut(&id);
-            let watchers = &mut watched.expect("a deferred watch keeps its path").watchers;
+            let (number, _) = self
+                .paths
+                .find(id)
+                .expect("a deferred watch keeps its path");
+            let watchers = &mut self.paths.at_mut(number).watchers;
             let active = watchers
                 .modes(conn)
                 .expect("a deferred watch keeps its watcher");
@@ -386,10 +378,14 @@ impl WatchTable {
 
     /// Removes these modes at a path from a connection. Returns false if none were set.
     fn take(&mut self, id: PathId, conn: ConnId, modes: Modes) -> bool {
-        let Entry::Occupied(mut entry) = self.paths.entry(id) else {
-            return false;
-        };
-        let WatchedPath { path, watchers } = entry.get_mut();
+        let number = self.paths.find(id).map(|(number, _)| number);
+        number.is_some_and(|number| self.take_at(number, conn, modes))
+    }
+
+    fn take_at(&mut self, number: PathNumber, conn: ConnId, modes: Modes) -> bool {
+        let watched = self.paths.at_mut(number);
+        let id = watched.id();
+        let WatchedPath { path, watchers, .. } = watched;
         let Some(before) = watchers.modes(conn) else {
             return false;
         };
@@ -421,7 +417,7 @@ impl WatchTable {
             .update(client, watchers, watcher, is_left.then_some(after));
         if !is_left {
             self.meter.charge(work::CHANGE);
-            client.paths.remove(&id);
+            client.paths.remove(&number);
             refund += path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
         }
@@ -435,7 +431,7 @@ impl WatchTable {
             self.addr_bytes.remove(&client.addr);
         }
         if watchers.all().is_empty() {
-            entry.remove();
+            self.paths.remove(number);
             self.bytes -= path_bytes;
         }
         before != after
@@ -454,7 +450,7 @@ impl WatchTable {
 
     fn modes(&self, conn: ConnId, id: PathId) -> Modes {
         self.paths
-            .get(&id)
+            .get(id)
             .and_then(|watched| watched.watchers.modes(conn))
             .unwrap_or(Modes(0))
     }
@@ -482,7 +478,7 @@ impl WatchTable {
                 .get(&conn)
                 .and_then(|client| client.paths.last())
             {
-                Some(id) => drop(self.take(*id, conn, Modes::ALL)),
+                Some(number) => drop(self.take_at(*number, conn, Modes::ALL)),
                 None => {
                     self.clients.remove(&conn);
                     self.closed.pop();
@@ -587,7 +583,7 @@ impl WatchTable {
             paths, recursive, clients, closed, addr_bytes, bytes, counts, log, limits: _, hasher: _,
             rejected: _, meter: _, deferred,
         } = self;
-        for path in paths.values() {
+        for (_, path) in paths.starting_at(PathNumber(0)) {
             inventory.add(
                 "watches.paths",
                 |watcher: Watcher| Owner::Conn(watcher.conn),

@@ -179,7 +179,7 @@ impl WatchTable {
         let previous = earlier.checked_sub(1).map(|last| numbers[last]);
         let watchers = self
             .paths
-            .get(&topic.id)
+            .get(topic.id)
             .map_or_default(|watched| watched.watchers.fired_by(topic.change));
         for conn in watchers.iter().map(|watcher| watcher.conn) {
             if let Some(cursor) = log.behind.get(&conn)
@@ -237,15 +237,11 @@ impl WatchTable {
         let first = if paths.len() <= index.len() {
             paths
                 .iter()
-                .flat_map(|id| topics_of(index, *id))
+                .flat_map(|number| topics_of(index, self.paths[*number].id()))
                 .filter_map(next_watched)
                 .min()
         } else {
-            index
-                .iter()
-                .filter(|(topic, _)| paths.contains(&topic.id))
-                .filter_map(next_watched)
-                .min()
+            index.iter().filter_map(next_watched).min()
         };
         let next = first.unwrap_or(self.log.end());
         Cursor { next, misses: 0 }
