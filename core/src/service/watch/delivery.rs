@@ -373,16 +373,15 @@ impl WatchTable {
                 log.runnable.insert(conn);
             }
         };
-        let fired = watched.watchers.fired_by(topic.change);
-        let visits = fired.len();
+        let visits = watched.watchers.count_fired_by(topic.change);
         if log.wasted_visits + visits > VISITS_PER_MARK * log.idle.len() {
             take(&mut log.idle).into_iter().for_each(mark);
             log.wasted_visits = 0;
         } else {
             self.meter.charge(visits * work::VISIT);
-            fired
-                .iter()
-                .map(|watcher| watcher.conn)
+            watched
+                .watchers
+                .fired_by(topic.change)
                 .filter(|conn| log.idle.remove(conn))
                 .for_each(mark);
             log.wasted_visits += visits - (log.behind.len() - before);

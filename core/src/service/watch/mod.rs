@@ -151,13 +151,10 @@ impl Counts {
         before: Watcher,
         after: Option<Modes>,
     ) {
-        match after {
-            Some(modes) => watchers.set(before.conn, modes),
-            None => watchers.remove(before.conn),
-        }
+        watchers.replace(before, after);
         let after = after.unwrap_or(Modes(0));
         self.len = self.len + after.tables() - before.modes.tables();
-        let of_path = || watchers.fired_by(Change::Data).len();
+        let of_path = || watchers.count_fired_by(Change::Data);
         match (before.modes.has(Modes::IN_DATA), after.has(Modes::IN_DATA)) {
             (false, true) => {
                 client.data_watches += 1;
@@ -430,7 +427,7 @@ impl WatchTable {
         if *of_addr == 0 {
             self.addr_bytes.remove(&client.addr);
         }
-        if watchers.all().is_empty() {
+        if watchers.is_empty() {
             self.paths.remove(number);
             self.bytes -= path_bytes;
         }
@@ -587,9 +584,9 @@ impl WatchTable {
             inventory.add(
                 "watches.paths",
                 |watcher: Watcher| Owner::Conn(watcher.conn),
-                path.watchers.all(),
+                &Vec::from_iter(path.watchers.all()),
             );
-            inventory.add_unowned_if("watches.paths", path.watchers.all().is_empty());
+            inventory.add_unowned_if("watches.paths", path.watchers.is_empty());
         }
         inventory.add(
             "watches.recursive",

@@ -1,46 +1,20 @@
 //! The connections that watch one path.
 //!
-//! They are ordered so that those for which an event fires are adjacent. An event therefore costs
-//! nothing for the other watchers of its path.
+//! Many watchers are grouped by their modes, so an event costs nothing for those that it does not fire.
 
 use super::Modes;
 use crate::base::ConnId;
-use std::iter::successors;
-use std::ops::{Range, RangeInclusive};
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
+
+/// The most watchers that are kept in one list.
+const FEW_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 #[repr(C, packed)] // Otherwise it takes 16 bytes.
 pub(super) struct Watcher {
     pub conn: ConnId,
     pub modes: Modes,
-}
-
-/// The events that fire a watcher's watches, apart from the deletion of the path.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Class {
-    Children,
-    ChildrenAndData,
-    ChildrenAndSubtree,
-    /// The data of the path and of its descendants.
-    Subtree,
-    Data,
-    /// All its watches are deferred.
-    Inactive,
-}
-
-impl Class {
-    fn of(modes: Modes) -> Class {
-        let has_data = modes.has(Modes::IN_DATA);
-        let has_subtree = modes.has(Modes::RECURSIVE);
-        match (modes.has(Modes::IN_CHILD), has_data, has_subtree) {
-            (true, false, _) => Class::Children,
-            (true, true, false) => Class::ChildrenAndData,
-            (true, true, true) => Class::ChildrenAndSubtree,
-            (false, true, true) => Class::Subtree,
-            (false, true, false) => Class::Data,
-            (false, false, _) => Class::Inactive,
-        }
-    }
 }
 
 /// What an event changes, seen from one watched path.
@@ -64,96 +38,137 @@ impl Change {
             Change::Descendant => Modes::RECURSIVE,
         }
     }
-
-    fn classes(self) -> RangeInclusive<Class> {
-        match self {
-            Change::Data => Class::ChildrenAndData..=Class::Data,
-            Change::Children => Class::Children..=Class::ChildrenAndSubtree,
-            Change::Deletion => Class::Children..=Class::Data,
-            Change::Descendant => Class::ChildrenAndSubtree..=Class::Subtree,
-        }
-    }
 }
 
-/// Sorted by [`Class`], and then by connection id.
+/// Sets of connections, indexed by their modes.
+type Groups = [BTreeSet<ConnId>; Modes::ALL.0 as usize + 1];
+
 #[derive(Clone, Debug)]
-pub(super) struct Watchers(Vec<Watcher>);
+pub(super) enum Watchers {
+    Few(Vec<Watcher>),
+    Many(Box<Groups>),
+}
 
 impl Watchers {
     pub fn new() -> Watchers {
-        Watchers(Vec::with_capacity(1))
+        Watchers::Few(Vec::with_capacity(1))
     }
 
-    pub fn all(&self) -> &[Watcher] {
-        &self.0
+    fn few(&self) -> &[Watcher] {
+        match self {
+            Watchers::Few(watchers) => watchers,
+            Watchers::Many(_) => &[],
+        }
     }
 
-    /// The watchers that have a watch which this change fires.
-    pub fn fired_by(&self, change: Change) -> &[Watcher] {
-        let classes = change.classes();
-        let start = self
-            .0
-            .partition_point(|watcher| Class::of(watcher.modes) < *classes.start());
-        &self.0[start..self.end_of(*classes.end())]
+    fn groups(&self) -> impl Iterator<Item = (Modes, &BTreeSet<ConnId>)> {
+        let groups = match self {
+            Watchers::Few(_) => &[][..],
+            Watchers::Many(groups) => &groups[..],
+        };
+        (0..)
+            .map(Modes)
+            .zip(groups)
+            .filter(|(_, conns)| !conns.is_empty())
+    }
+
+    fn select(&self, accepts: impl Fn(Modes) -> bool + Copy) -> impl Iterator<Item = Watcher> {
+        let grouped = self
+            .groups()
+            .filter(move |(modes, _)| accepts(*modes))
+            .flat_map(|(modes, conns)| conns.iter().map(move |&conn| Watcher { conn, modes }));
+        self.few()
+            .iter()
+            .copied()
+            .filter(move |watcher| accepts(watcher.modes))
+            .chain(grouped)
+    }
+
+    fn count(&self, accepts: impl Fn(Modes) -> bool) -> usize {
+        let grouped: usize = self
+            .groups()
+            .filter(|(modes, _)| accepts(*modes))
+            .map(|(_, conns)| conns.len())
+            .sum();
+        grouped
+            + self
+                .few()
+                .iter()
+                .filter(|watcher| accepts(watcher.modes))
+                .count()
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = Watcher> {
+        self.select(|_| true)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Watchers::Few(watchers) if watchers.is_empty())
+    }
+
+    /// The connections that have a watch which this change fires.
+    pub fn fired_by(&self, change: Change) -> impl Iterator<Item = ConnId> {
+        self.select(move |modes| modes.has(change.modes()))
+            .map(|watcher| watcher.conn)
+    }
+
+    pub fn count_fired_by(&self, change: Change) -> usize {
+        self.count(|modes| modes.has(change.modes()))
     }
 
     /// The active watches of a connection, or `None` if it is not a watcher.
     pub fn modes(&self, conn: ConnId) -> Option<Modes> {
-        self.position(conn).map(|at| self.0[at].modes)
+        match self {
+            Watchers::Few(watchers) => watchers
+                .iter()
+                .find(|watcher| { watcher.conn } == conn)
+                .map(|watcher| watcher.modes),
+            Watchers::Many(_) => self
+                .groups()
+                .find_map(|(modes, conns)| conns.contains(&conn).then_some(modes)),
+        }
     }
 
     /// The watcher with the lowest connection id above `after`, or with the lowest of all.
     pub fn after(&self, after: Option<ConnId>) -> Option<Watcher> {
-        let next_in = |run: Range<usize>| {
-            let run = &self.0[run];
-            run.get(run.partition_point(|watcher| Some(watcher.conn) <= after))
-        };
-        let candidates = self.runs().filter_map(next_in);
-        candidates.min_by_key(|watcher| watcher.conn).copied()
+        let grouped = self.groups().filter_map(|(modes, conns)| {
+            let &conn = conns
+                .range((after.map_or(Unbounded, Excluded), Unbounded))
+                .next()?;
+            Some(Watcher { conn, modes })
+        });
+        self.few()
+            .iter()
+            .copied()
+            .filter(|watcher| Some(watcher.conn) > after)
+            .chain(grouped)
+            .min_by_key(|watcher| watcher.conn)
     }
 
-    /// Sets the modes of a connection, which becomes a watcher even if they are empty.
-    pub fn set(&mut self, conn: ConnId, modes: Modes) {
-        let class = Class::of(modes);
-        if let Some(at) = self.position(conn) {
-            if Class::of(self.0[at].modes) == class {
-                self.0[at].modes = modes;
-                return;
+    /// Replaces the modes that a connection had, if any. With `None`, it is no longer a watcher.
+    pub fn replace(&mut self, before: Watcher, after: Option<Modes>) {
+        let conn = before.conn;
+        match self {
+            Watchers::Few(watchers) => {
+                watchers.retain(|watcher| { watcher.conn } != conn);
+                watchers.extend(after.map(|modes| Watcher { conn, modes }));
+                if watchers.len() > FEW_MAX {
+                    let mut groups = Box::<Groups>::default();
+                    for watcher in watchers {
+                        groups[usize::from(watcher.modes.0)].insert(watcher.conn);
+                    }
+                    *self = Watchers::Many(groups);
+                }
             }
-            self.0.remove(at);
+            Watchers::Many(groups) => {
+                groups[usize::from(before.modes.0)].remove(&conn);
+                if let Some(modes) = after {
+                    groups[usize::from(modes.0)].insert(conn);
+                } else if self.count(|_| true) <= FEW_MAX / 2 {
+                    *self = Watchers::Few(self.all().collect());
+                }
+            }
         }
-        let at = self
-            .0
-            .partition_point(|watcher| (Class::of(watcher.modes), watcher.conn) < (class, conn));
-        self.0.insert(at, Watcher { conn, modes });
-    }
-
-    pub fn remove(&mut self, conn: ConnId) {
-        if let Some(at) = self.position(conn) {
-            self.0.remove(at);
-        }
-    }
-
-    fn position(&self, conn: ConnId) -> Option<usize> {
-        self.runs().find_map(|run| {
-            let found = self.0[run.clone()].binary_search_by_key(&conn, |watcher| watcher.conn);
-            Some(run.start + found.ok()?)
-        })
-    }
-
-    /// The positions of the watchers of each class that has any.
-    fn runs(&self) -> impl Iterator<Item = Range<usize>> {
-        let run_at = |start: usize| Some(start..self.end_of(Class::of(self.0.get(start)?.modes)));
-        successors(run_at(0), move |run| run_at(run.end))
-    }
-
-    fn end_of(&self, class: Class) -> usize {
-        let is_before_end = |watcher: &Watcher| Class::of(watcher.modes) <= class;
-        // Most paths have watchers of one class only.
-        if self.0.last().is_some_and(is_before_end) {
-            return self.0.len();
-        }
-        self.0.partition_point(is_before_end)
     }
 }
 
@@ -162,28 +177,33 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
+    use std::iter::successors;
 
     proptest! {
         #[test]
-        fn watchers_equal_a_map(steps in prop::collection::vec((0..20u64, 0..20u8), 0..60)) {
+        fn watchers_equal_a_map(
+            steps in prop::collection::vec((0..40u64, 0..20u8), 0..100),
+            removed_below in 0..40u64,
+        ) {
             let mut watchers = Watchers::new();
             let mut model = BTreeMap::new();
-            for (conn, bits) in steps {
+            let removals = (0..removed_below).map(|conn| (conn, u8::MAX));
+            for (conn, bits) in steps.into_iter().chain(removals) {
                 let conn = ConnId(conn);
-                if bits > Modes::ALL.0 {
-                    prop_assert_eq!(watchers.modes(conn), model.remove(&conn).map(Modes));
-                    watchers.remove(conn);
-                } else {
-                    watchers.set(conn, Modes(bits));
-                    model.insert(conn, bits);
-                }
+                let before = model.remove(&conn).map(Modes);
+                prop_assert_eq!(watchers.modes(conn), before);
+                let after = (bits <= Modes::ALL.0).then_some(bits);
+                model.extend(after.map(|bits| (conn, bits)));
+                watchers.replace(Watcher { conn, modes: before.unwrap_or(Modes(0)) }, after.map(Modes));
+                prop_assert_eq!(watchers.is_empty(), model.is_empty());
             }
             let listed: Vec<_> = successors(watchers.after(None), |last| watchers.after(Some(last.conn)))
                 .map(|watcher| (watcher.conn, watcher.modes.0))
                 .collect();
             prop_assert_eq!(listed, Vec::from_iter(model.clone()));
             for change in [Change::Data, Change::Children, Change::Deletion, Change::Descendant] {
-                let mut fired: Vec<_> = watchers.fired_by(change).iter().map(|watcher| watcher.conn).collect();
+                let mut fired: Vec<_> = watchers.fired_by(change).collect();
+                prop_assert_eq!(watchers.count_fired_by(change), fired.len());
                 fired.sort();
                 let expected = model.keys().filter(|conn| Modes(model[conn]).has(change.modes()));
                 prop_assert!(fired.iter().eq(expected), "{change:?}");

@@ -70,6 +70,8 @@ impl Addressing {
         }
         if due.is_empty() {
             self.due.remove(&conn);
+        } else if due.len() < due.capacity() / 4 {
+            due.shrink_to(2 * due.len());
         }
     }
 
@@ -177,11 +179,14 @@ impl WatchTable {
         let numbers = &log.index[&topic];
         let earlier = numbers.partition_point(|number| *number < event);
         let previous = earlier.checked_sub(1).map(|last| numbers[last]);
-        let watchers = self
+        let mut visits = 1;
+        for conn in self
             .paths
             .get(topic.id)
-            .map_or_default(|watched| watched.watchers.fired_by(topic.change));
-        for conn in watchers.iter().map(|watcher| watcher.conn) {
+            .into_iter()
+            .flat_map(|watched| watched.watchers.fired_by(topic.change))
+        {
+            visits += 1;
             if let Some(cursor) = log.behind.get(&conn)
                 && previous < Some(cursor.next)
                 && cursor.next < event
@@ -189,7 +194,6 @@ impl WatchTable {
                 log.addressing.push(conn, event);
             }
         }
-        let visits = 1 + watchers.len();
         self.meter.charge(visits * 2 * work::LOOKUP);
         visits
     }
