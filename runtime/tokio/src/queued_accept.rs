@@ -40,7 +40,11 @@ pub(crate) async fn accept(
     let Some(ticket) = ticket else {
         return hello.into_stream(config()).await;
     };
-    let turn = ticket.wait(hello.io.get_ref()).await?;
+    let socket = hello.io.get_ref();
+    let turn = match race(closed(socket), ticket.wait(socket)).await {
+        Either::First(error) => return Err(error),
+        Either::Second(turn) => turn?,
+    };
     let mut kind = None;
     // This call signs, unless it asks for another ClientHello.
     let mut accept = hello.into_stream_with(config(), |tls| kind = tls.handshake_kind());
@@ -55,13 +59,9 @@ pub(crate) async fn accept(
 }
 
 impl Ticket<'_> {
-    /// Waits for a turn, unless the client closes its connection.
+    /// Waits for a turn. Fails if the client has closed its connection by then, even after unread bytes.
     async fn wait(self, socket: &TcpStream) -> io::Result<Turn> {
-        let turn = match race(closed(socket), self.queue.wait(self.accepted)).await {
-            Either::First(error) => return Err(error),
-            Either::Second(turn) => turn?,
-        };
-        // Unread bytes hide the end of the stream from `closed`.
+        let turn = self.queue.wait(self.accepted).await?;
         match poll_once(pin!(socket.ready(Interest::READABLE))).await {
             Poll::Ready(Ok(ready)) if ready.is_read_closed() => {
                 Err(io::ErrorKind::UnexpectedEof.into())
@@ -109,7 +109,7 @@ async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Poll<F::Output> {
     poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await
 }
 
-/// Waits until a client closes its connection. Java sends an alert first.
+/// Waits until a client closes its connection. Java sends an alert first, so the next byte must begin a record.
 async fn closed(socket: &TcpStream) -> io::Error {
     let mut first = [0];
     match socket.peek(&mut first).await {
