@@ -8,6 +8,7 @@ use crate::base::Zxid;
 use crate::base::disk::CORRUPT_PREFIX;
 use crate::committed_log::Entry;
 use bytes::Bytes;
+use std::iter::once;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileContent {
@@ -37,6 +38,23 @@ pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
 pub fn is_segment(name: &str) -> bool {
     let kind = names::parse(name.trim_start_matches(CORRUPT_PREFIX));
     matches!(kind, FileKind::Segment(_))
+}
+
+/// The offset of the first corrupt record of a segment that a later record shows to have been
+/// durable. A torn end is not corruption.
+pub fn find_corrupt_record(name: &str, bytes: &[u8]) -> Option<u64> {
+    let FileKind::Segment(id) = names::parse(name.trim_start_matches(CORRUPT_PREFIX)) else {
+        return None;
+    };
+    let scan = segment::scan(bytes, id, u64::MAX, 0);
+    let ends = once(segment::HEADER_BYTES).chain(scan.found.iter().map(|found| found.end));
+    let starts = scan
+        .found
+        .iter()
+        .map(|found| found.start)
+        .chain([scan.used]);
+    ends.zip(starts)
+        .find_map(|(end, next)| (end < next && end < scan.synced).then_some(end))
 }
 
 /// What must surround the body of a snapshot file, for a reader that does not hold the whole file.

@@ -66,7 +66,9 @@ mod tests;
 
 pub use format_check::{HEADERS_BYTES_MAX, check_format, needs_whole_file};
 pub use high_water_mark::SLOT_BYTES as MARK_SLOT_BYTES;
-pub use inspect::{FileContent, SnapshotEnvelope, is_segment, read_epochs, read_file};
+pub use inspect::{
+    FileContent, SnapshotEnvelope, find_corrupt_record, is_segment, read_epochs, read_file,
+};
 pub use interface::{
     EpochRecord, InstallError, LogCommand, LogEvent, Recovered, StoreCommand, StoreConfig,
     StoreError, StoreEvent, StoreOut,

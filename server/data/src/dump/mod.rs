@@ -6,7 +6,9 @@ mod window;
 
 use crate::{at, zookeeper};
 use anyhow::{bail, ensure};
-use gamekeeper_core::replication::log::{FileContent, SnapshotEnvelope, is_segment, read_file};
+use gamekeeper_core::replication::log::{
+    FileContent, SnapshotEnvelope, find_corrupt_record, is_segment, read_file,
+};
 use gamekeeper_core::txn;
 use lines::{node_line, session_line, txn_line};
 use outline::Outline;
@@ -51,13 +53,17 @@ fn print_file(path: &Path, out: &mut impl Write) -> anyhow::Result<()> {
         print_snapshot(Outline::of_gamekeeper(whole, len, envelope)?, &file, out)
     } else if is_segment(&name) {
         let bytes = read_whole(whole, len, "a segment of Gamekeeper's log")?;
+        let corrupt = find_corrupt_record(&name, &bytes);
         if let Some(FileContent::Log(entries)) = read_file(&name, &bytes.into()) {
             for entry in entries {
                 let (header, txn) = txn::decode(&entry.payload)?;
                 writeln!(out, "{}", txn_line(&header, &txn))?;
             }
         }
-        Ok(())
+        match corrupt {
+            Some(at) => bail!("the record at byte {at} is corrupt, and is not printed"),
+            None => Ok(()),
+        }
     } else if zookeeper::is_compressed(&start) {
         let what = "a compressed snapshot, whether packed or unpacked,";
         let plain = zookeeper::decompress(read_whole(whole, len, what)?, WHOLE_FILE_MIB_MAX << 20)?;
@@ -108,6 +114,14 @@ fn print_zookeeper_log(records: impl Read, out: &mut impl Write) -> anyhow::Resu
             bail!(error);
         }
         if is_last {
+            // A full window has no record, so only preallocated zeros may follow.
+            while window.grow()? {
+                let rest = window.consume(window.bytes().len());
+                ensure!(
+                    rest.iter().all(|byte| *byte == 0),
+                    "the log is corrupt at byte {offset}, and continues afterwards"
+                );
+            }
             return Ok(());
         }
     }

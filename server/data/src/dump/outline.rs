@@ -3,12 +3,12 @@
 use super::window::Window;
 use crate::earlier_formats::upgrade_body_version;
 use crate::zookeeper::{self, Snapshot};
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::jute::{JuteError, Reader};
 use gamekeeper_core::proto::Acl;
 use gamekeeper_core::replication::log::SnapshotEnvelope;
-use gamekeeper_core::service::snapshot_body::{BodyItem, BodyReader};
+use gamekeeper_core::service::snapshot_body::{BodyItem, BodyReader, SnapshotError};
 use gamekeeper_core::service::tree::StoredStat;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -38,6 +38,11 @@ fn locate(node_offset: u64, path_len: usize, data: Option<&[u8]>) -> Option<Rang
     data.map(|data| start..start + data.len() as u64)
 }
 
+/// Drops the error's source, which its message repeats.
+fn describe(error: SnapshotError) -> anyhow::Error {
+    anyhow!("the snapshot is unreadable: {error}")
+}
+
 fn skip_record(from: &mut Reader<'_>) -> Result<(), JuteError> {
     from.slice()?.map(drop).ok_or(JuteError::UnexpectedNull)
 }
@@ -60,13 +65,13 @@ impl Outline {
         let mut crc = crc32fast::Hasher::new();
         let ((), begin) = window.parse(skip_record)?;
         crc.update(begin);
-        let mut reader = BodyReader::begin(&begin[4..], upgrade_body_version)?;
+        let mut reader = BodyReader::begin(&begin[4..], upgrade_body_version).map_err(describe)?;
         while window.offset() + SnapshotEnvelope::TRAILER_BYTES < file_len {
             // A record's length and tag precede its content.
             let content_offset = window.offset() + 5;
             let ((), record) = window.parse(skip_record)?;
             crc.update(record);
-            match reader.read(&record[4..])? {
+            match reader.read(&record[4..]).map_err(describe)? {
                 BodyItem::Session { id, timeout_ms } => outline.sessions.push((id, timeout_ms)),
                 BodyItem::Node(node) => outline.nodes.push(OutlineNode {
                     data: locate(content_offset, node.path.len(), node.data),
