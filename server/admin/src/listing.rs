@@ -285,7 +285,7 @@ pub fn watches_by_path(format: Format) -> Part {
             last = Some((watch.number, watch.conn));
             let conn = watch.is_data.then(|| clients.conn(watch.conn)).flatten();
             visit(conn.map(|conn| Row {
-                group: watch.number.0.into(),
+                group: watch.id,
                 heading: Cell::Path(watch.path),
                 item: Cell::Session(conn.session_id()),
             }))?;

@@ -2,7 +2,7 @@
 //! a cursor stays valid whatever changes between two calls. Paths are in the order of their numbers.
 
 use super::watchers::Watcher;
-use super::{Modes, PathNumber, WatchTable};
+use super::{Modes, PathId, PathNumber, WatchTable};
 use crate::base::ConnId;
 use std::iter::successors;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,6 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug)]
 pub struct ListedWatch<'a> {
     pub number: PathNumber,
+    pub id: PathId,
     pub path: &'a Arc<str>,
     pub conn: ConnId,
     /// Whether ZooKeeper would keep one of these watches in `dataWatches`, the only table it lists.
@@ -44,6 +45,7 @@ impl WatchTable {
                 let next = |last: &Watcher| watched.watchers.after(Some(last.conn));
                 successors(watched.watchers.after(listed), next).map(move |watcher| ListedWatch {
                     number,
+                    id: watched.id,
                     path: &watched.path,
                     conn: watcher.conn,
                     is_data: watcher.modes.has(Modes::IN_DATA),
@@ -58,20 +60,15 @@ impl WatchTable {
         after: Option<PathNumber>,
     ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
         let later = (after.map_or(Unbounded, Excluded), Unbounded);
-        let mut all = self.paths.starting_at(after.unwrap_or_default());
         self.clients
             .get(&conn)
             .into_iter()
             .flat_map(move |client| client.paths.range(later))
             .filter_map(move |&number| {
-                // Paths that were first watched together are adjacent, which spares a search.
-                let (_, watched) =
-                    all.next().filter(|(next, _)| *next == number).or_else(|| {
-                        all = self.paths.starting_at(number);
-                        all.next()
-                    })?;
+                let watched = &self.paths[number];
                 Some(ListedWatch {
                     number,
+                    id: watched.id,
                     path: &watched.path,
                     conn,
                     is_data: watched.watchers.modes(conn)?.has(Modes::IN_DATA),

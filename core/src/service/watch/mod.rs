@@ -296,9 +296,8 @@ impl WatchTable {
             id,
             conn,
         };
-        let found = self.paths.find(id);
-        let active = found.and_then(|(_, watched)| watched.watchers.modes(conn));
-        let known = found.map(|(number, _)| number);
+        let known = self.paths.find(id);
+        let active = known.and_then(|number| self.paths[number].watchers.modes(conn));
         let is_new = active.is_none();
         // The connection is charged for a path that others watch too, but the table is not.
         let mut alone = 0;
@@ -322,10 +321,7 @@ impl WatchTable {
             self.addr_bytes.insert(client.addr, of_addr + alone);
             self.bytes += more;
         }
-        let (number, watched) = match known {
-            Some(number) => (number, self.paths.at_mut(number)),
-            None => self.paths.insert(id, path),
-        };
+        let number = known.unwrap_or_else(|| self.paths.insert(id, path));
         if is_new {
             self.log.add_watcher(conn);
             client.paths.insert(number);
@@ -340,8 +336,12 @@ impl WatchTable {
         } else {
             after.0 |= modes.0;
         }
-        self.counts
-            .update(client, &mut watched.watchers, before, Some(after));
+        self.counts.update(
+            client,
+            &mut self.paths[number].watchers,
+            before,
+            Some(after),
+        );
         if modes == Modes::RECURSIVE {
             self.recursive.insert(recursive);
         }
@@ -351,11 +351,11 @@ impl WatchTable {
     /// Activates the deferred watches of a connection whose next event has this number.
     fn activate(&mut self, conn: ConnId, next: u64) {
         while let Some((id, modes)) = self.deferred.pop(conn, next) {
-            let (number, _) = self
+            let number = self
                 .paths
                 .find(id)
                 .expect("a deferred watch keeps its path");
-            let watchers = &mut self.paths.at_mut(number).watchers;
+            let watchers = &mut self.paths[number].watchers;
             let active = watchers
                 .modes(conn)
                 .expect("a deferred watch keeps its watcher");
@@ -375,14 +375,14 @@ impl WatchTable {
 
     /// Removes these modes at a path from a connection. Returns false if none were set.
     fn take(&mut self, id: PathId, conn: ConnId, modes: Modes) -> bool {
-        let number = self.paths.find(id).map(|(number, _)| number);
-        number.is_some_and(|number| self.take_at(number, conn, modes))
+        self.paths
+            .find(id)
+            .is_some_and(|number| self.take_at(number, conn, modes))
     }
 
     fn take_at(&mut self, number: PathNumber, conn: ConnId, modes: Modes) -> bool {
-        let watched = self.paths.at_mut(number);
-        let id = watched.id();
-        let WatchedPath { path, watchers, .. } = watched;
+        let WatchedPath { id, path, watchers } = &mut self.paths[number];
+        let id = *id;
         let Some(before) = watchers.modes(conn) else {
             return false;
         };

@@ -241,7 +241,7 @@ impl WatchTable {
         let first = if paths.len() <= index.len() {
             paths
                 .iter()
-                .flat_map(|number| topics_of(index, self.paths[*number].id()))
+                .flat_map(|number| topics_of(index, self.paths[*number].id))
                 .filter_map(next_watched)
                 .min()
         } else {
