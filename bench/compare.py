@@ -77,7 +77,7 @@ def main():
         if not is_complete(results):
             raise BenchError("--publish needs the full comparison with ZooKeeper; measure the rest with --resume")
         shutil.copy(args.out / "comparison.svg", ROOT / "docs/server")
-        replace_section(ROOT / "docs/server/performance.md", report.format_tables(results))
+        replace_section(ROOT / "docs/server/performance.md", "comparison", report.format_tables(results))
 
 
 def parse_arguments():
@@ -146,8 +146,7 @@ def compare(args):
     systems = [gamekeeper, rival]
     conditions = (
         f"Measured with {gamekeeper.description}\nand {rival.description},\n"
-        f"on {platform.system()} {platform.machine()} with {len(os.sched_getaffinity(0))} shared cores, "
-        f"in {args.rounds} rounds of {args.seconds:g} s."
+        f"on {describe_machine()}, in {args.rounds} rounds of {args.seconds:g} s."
     )
     sizes = [args.servers] if args.servers else ENSEMBLE_SIZES
     results = begin_results(args, conditions)
@@ -272,15 +271,21 @@ def describe_build(binary):
     return f"`{run(binary, '--version')}` ({options})"
 
 
+def describe_machine():
+    models = re.findall(r"^model name\s*: (.+)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    model = models[0] if models else "an unknown CPU"
+    return f"{platform.system()} {platform.machine()} with {len(os.sched_getaffinity(0))} shared cores of {model}"
+
+
 def run(*command):
     return subprocess.check_output(command, text=True).strip()
 
 
-def replace_section(path, text):
-    before, begin, rest = path.read_text("utf-8").partition("<!-- comparison:begin -->")
-    _, end, after = rest.partition("<!-- comparison:end -->")
+def replace_section(path, name, text):
+    before, begin, rest = path.read_text("utf-8").partition(f"<!-- {name}:begin -->")
+    _, end, after = rest.partition(f"<!-- {name}:end -->")
     if not end:
-        sys.exit(f"compare.py: {path} lacks the markers comparison:begin and comparison:end")
+        sys.exit(f"compare.py: {path} lacks the markers {name}:begin and {name}:end")
     path.write_text(f"{before}{begin}\n\n{text}\n{end}{after}", "utf-8")
 
 

@@ -71,7 +71,7 @@ class Server:
                 fields = dict(re.findall("(.+?): (.+)", connection.makefile().read()))
         except OSError:
             return None
-        if fields.get("Mode") not in ("leader", "follower", "standalone"):
+        if fields.get("Mode") not in ("leader", "follower", "observer", "standalone"):
             return None
         return Status(fields["Mode"], int(fields["Zxid"], 16), int(fields["Node count"]))
 
@@ -81,12 +81,17 @@ class Server:
         raise BenchError(f"a server has stopped serving clients; see {self.home}/log")
 
 
-def start_ensemble(cleanup, command, directory, size, base_port, slow_disk=None, settings=None):
-    """Starts servers, which `cleanup` stops. Returns them, the leader first. `settings` overrides `SETTINGS`."""
+def start_ensemble(cleanup, command, directory, size, base_port, slow_disk=None, settings=None, observers=0):
+    """Starts servers, which `cleanup` stops. Returns them, the leader first and the observers last.
+
+    `size` includes the observers. `settings` overrides `SETTINGS`.
+    """
     ports = {server_id: base_port + server_id for server_id in range(1, size + 1)}
     settings = SETTINGS | (settings or {})
     if size > 1:
-        settings |= {f"server.{server_id}": f"{HOST}:{port + 10}:{port + 20}" for server_id, port in ports.items()}
+        for server_id, port in ports.items():
+            role = ":observer" if server_id > size - observers else ""
+            settings[f"server.{server_id}"] = f"{HOST}:{port + 10}:{port + 20}{role}"
     servers = []
     for server_id, port in ports.items():
         server = Server(command, directory / str(server_id), port, slow_disk)

@@ -38,6 +38,7 @@ jobs:
           - parts: crashes faults backoff disks memory
           - parts: changes leaders upgrade
           - parts: imports takeover compare availability
+          - parts: features
           - parts: deployments kerberos
           # Harness
           - parts: filesystems tcp portable

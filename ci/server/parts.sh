@@ -113,6 +113,14 @@ run_availability() {
     publish availability
 }
 
+part features "Measure every feature at two sizes, and compare the server's CPU time with Apache ZooKeeper's"
+run_features() {
+    install_apache libnetty-java openssl time
+    build_release
+    step features bench/scale.py --binaries "$release" --rounds "$(scaled 5 1)" --out "$reports/features-kept"
+    publish features '^(\||FAIL)'
+}
+
 part deployments "Start ensembles from the configurations that deployment tools generate"
 run_deployments() {
     install_apache krb5-admin-server krb5-kdc openssl
