@@ -45,17 +45,23 @@ def main() -> int:
         conditions += f"and {rival.description},\n"
     conditions += f"on {compare.describe_machine()}, in {args.rounds} rounds of {args.seconds:g} s of CPU time.\n"
     rows = []
+    errors = []
     with Lab(binaries, rival, args.out, args.port) as lab:
         for feature in features:
             print(f"{time.strftime('%T')} measuring {feature.name}", file=sys.stderr)
-            rows.append(measure(args, lab, feature))
+            try:
+                rows.append(measure(args, lab, feature))
+            except (BenchError, OSError, EOFError, AssertionError) as error:
+                errors.append(f"{feature.name}: could not be measured: {error!r}")
+                print(errors[-1], file=sys.stderr)
+                lab.stop_rival()
             (args.out / "results.json").write_text(json.dumps(list(map(asdict, rows)), indent=1) + "\n")
     tables = conditions + "\n" + format_tables(rows)
     (args.out / "features.md").write_text(tables, "utf-8")
     print(tables)
-    if args.publish:
+    if args.publish and not errors:
         compare.replace_section(compare.ROOT / "docs/server/performance.md", "features", tables)
-    problems = [problem for row in rows for problem in row.find_problems()]
+    problems = errors + [problem for row in rows for problem in row.find_problems()]
     for problem in problems:
         print(f"FAIL {problem}")
     return 1 if problems else 0

@@ -1,17 +1,17 @@
 """A session that pipelines prepared requests, so that the client takes little CPU time from the servers."""
 
-import contextlib
 import socket
 import struct
 from collections.abc import Iterable, Sequence
-from typing import Self
 
 import wire
 from ensemble import HOST, BenchError, Server
 
 WINDOW = 250
+# The sessions that are opened or closed concurrently. More would overflow the listen backlog of a JVM.
+SESSIONS_BATCH = 40
 # The flags of a create.
-EPHEMERAL, SEQUENTIAL, CONTAINER, TTL = 1, 2, 4, 5
+SEQUENTIAL, CONTAINER, TTL = 2, 4, 5
 NOTIFICATION_XID = struct.pack(">i", -1)
 
 
@@ -31,21 +31,12 @@ def ask_command(server: Server, command: str) -> bytes:
 
 class Client(wire.Session):
     def __init__(self, server: Server, timeout_ms: int) -> None:
+        """Requests a session. The caller reads the response."""
         # The base class binds a source address, which takes time in proportion to the open sockets.
         self.socket = socket.create_connection((HOST, server.port), wire.HANG_GUARD)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.reader = self.socket.makefile("rb")
-        self.ask(wire.frame(struct.pack(">iqiq", 0, 0, timeout_ms, 0) + wire.frame(bytes(16))))
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        """Ends the session."""
-        if self.socket.fileno() != -1:
-            with contextlib.suppress(OSError, EOFError):
-                self.ask(wire.request(wire.CLOSE))
-            self.drop()
+        self.socket.sendall(wire.frame(struct.pack(">iqiq", 0, 0, timeout_ms, 0) + wire.frame(bytes(16))))
 
     def drop(self) -> None:
         """Closes the connection, but not the session."""
@@ -76,3 +67,32 @@ class Client(wire.Session):
 
     def count_children(self, path: str) -> int:
         return struct.unpack_from(">i", self.call(wire.read(wire.EXISTS, path)), 56)[0]
+
+
+def open_sessions(server: Server, count: int, timeout_ms: int) -> list[Client]:
+    clients = []
+    for numbers in wire.batches(range(count), SESSIONS_BATCH):
+        batch = [Client(server, timeout_ms) for _ in numbers]
+        for client in batch:
+            client.response()
+        clients += batch
+    return clients
+
+
+def close_sessions(clients: list[Client]) -> None:
+    for batch in wire.batches(clients, SESSIONS_BATCH):
+        for client in batch:
+            client.socket.sendall(wire.request(wire.CLOSE))
+        for client in batch:
+            client.response()
+            client.drop()
+
+
+def call_all(clients: list[Client], requests: list[bytes]) -> None:
+    """Sends one request on each connection."""
+    for batch in wire.batches(list(zip(clients, requests)), SESSIONS_BATCH):
+        for client, request in batch:
+            client.socket.sendall(request)
+        for client, _ in batch:
+            if wire.error_of(client.response()):
+                raise BenchError("a request has failed")

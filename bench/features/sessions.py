@@ -13,7 +13,7 @@ from functools import partial
 import wire
 from ensemble import CONNECT_REQUEST, HOST, BenchError
 
-from .client import EPHEMERAL, Client
+from .client import SESSIONS_BATCH, Client, call_all, close_sessions, open_sessions
 from .tree import await_empty
 from .trial import EXTRA_PORT, SASL_PASSWORD, SASL_USER, SESSION_TIMEOUT_MS, Deployment, Feature, Passes, Trial
 from .watches import repeat_command
@@ -41,29 +41,34 @@ def log_in_by_sasl(client: Client) -> None:
     client.call(wire.request(SASL, wire.text(f'{token},digest-uri="zookeeper/{realm}",response={proof}')))
 
 
-def open_sessions(log_in: Callable[[Client], None], trial: Trial) -> Passes:
+def log_in_sessions(log_in: Callable[[Client], None], trial: Trial) -> Passes:
     while True:
-        with contextlib.ExitStack() as sessions, trial.timed(trial.size):
-            for _ in range(trial.size):
-                log_in(sessions.enter_context(Client(trial.servers[0], SESSION_TIMEOUT_MS)))
+        with trial.timed(trial.size):
+            clients = open_sessions(trial.servers[0], trial.size, SESSION_TIMEOUT_MS)
+            for client in clients:
+                log_in(client)
+        close_sessions(clients)
         yield
 
 
 def expire_sessions(trial: Trial) -> Passes:
     observer = trial.connect()
+    owned = [[f"{trial.root}/{number}-{node}" for node in range(10)] for number in range(trial.size)]
+    creates = [wire.creates(paths, ephemeral=True) for paths in owned]
     while True:
         with trial.timed(trial.size):
-            for number in range(trial.size):
-                client = Client(trial.servers[0], timeout_ms=2000)
-                client.create([f"{trial.root}/{number}-{node}" for node in range(10)], EPHEMERAL)
-                client.drop()
+            for batch in wire.batches(creates, SESSIONS_BATCH):
+                clients = open_sessions(trial.servers[0], len(batch), timeout_ms=2000)
+                call_all(clients, batch)
+                for client in clients:
+                    client.drop()
             await_empty(observer, trial.root)
         yield
 
 
 def idle_sessions(trial: Trial) -> Passes:
     """In each second, the sessions whose turn it is send a ping."""
-    clients = [trial.connect() for _ in range(trial.size)]
+    clients = trial.connect_many(trial.size)
     while True:
         for second in range(PING_SECONDS):
             with trial.timed(trial.size):
@@ -75,8 +80,8 @@ def idle_sessions(trial: Trial) -> Passes:
 
 
 def list_sessions(command: str, trial: Trial) -> Passes:
-    for number in range(trial.size):
-        trial.connect().create([f"{trial.root}/{number}"], EPHEMERAL)
+    creates = [wire.creates([f"{trial.root}/{number}"], ephemeral=True) for number in range(trial.size)]
+    call_all(trial.connect_many(trial.size), creates)
     yield from repeat_command(trial, command, trial.size)
 
 
@@ -105,9 +110,9 @@ def tls_storm(trial: Trial) -> Passes:
 
 
 FEATURES = [
-    Feature("Open a session", partial(open_sessions, lambda _: None), 1000, "sessions", "session"),
-    Feature("Open and log in by digest", partial(open_sessions, log_in_by_digest), 300, "sessions", "session"),
-    Feature("Open and log in by SASL", partial(open_sessions, log_in_by_sasl), 300, "sessions", "session"),
+    Feature("Open a session", partial(log_in_sessions, lambda _: None), 1000, "sessions", "session"),
+    Feature("Open and log in by digest", partial(log_in_sessions, log_in_by_digest), 300, "sessions", "session"),
+    Feature("Open and log in by SASL", partial(log_in_sessions, log_in_by_sasl), 300, "sessions", "session"),
     Feature("Open, create 10 ephemerals, expire", expire_sessions, 1000, "sessions", "session"),
     Feature("Idle sessions", idle_sessions, HELD_SESSIONS, "sessions", "session and second"),
     *(

@@ -14,7 +14,7 @@ import cpu
 from compare import System
 from ensemble import HOST, BenchError, Server, start_ensemble
 
-from .client import Client
+from .client import Client, close_sessions, open_sessions
 from .results import GROWTH_MAX, Cost
 
 HEAP_GB = 2
@@ -89,8 +89,13 @@ class Trial:
         next(self.passes)
 
     def connect(self) -> Client:
-        """Opens a session, which ends with the trial unless it is closed earlier."""
-        return self.cleanup.enter_context(Client(self.servers[0], SESSION_TIMEOUT_MS))
+        return self.connect_many(1)[0]
+
+    def connect_many(self, count: int) -> list[Client]:
+        """Opens sessions, which end with the trial."""
+        clients = open_sessions(self.servers[0], count, SESSION_TIMEOUT_MS)
+        self.cleanup.callback(close_sessions, clients)
+        return clients
 
     @contextlib.contextmanager
     def timed(self, units: int) -> Iterator[None]:
@@ -159,18 +164,26 @@ class Lab(contextlib.ExitStack):
             servers = self.find_rival_servers(feature.deployment)
         elif feature.deployment:
             servers = self.start(cleanup, feature.deployment, None)
+        if not feature.has_rival:
+            self.stop_rival()
         trial = Trial(self.binaries, directory, servers, feature, size)
         if servers:
-            trial.connect().create([trial.root])
+            clients = open_sessions(servers[0], 1, SESSION_TIMEOUT_MS)
+            clients[0].create([trial.root])
+            close_sessions(clients)
         if is_rival:
             cleanup.callback(trial.prepare, "zkcli", "-server", servers[0].address, "deleteall", trial.root)
         cleanup.push(trial.cleanup)
         cleanup.callback(trial.passes.close)
         return trial
 
+    def stop_rival(self) -> None:
+        self.rival_cleanup.close()
+        self.rival_deployment = None
+
     def find_rival_servers(self, deployment: Deployment) -> list[Server]:
         if deployment != self.rival_deployment:
-            self.rival_cleanup.close()
+            self.stop_rival()
             self.rival_servers = self.start(self.rival_cleanup, deployment, self.rival)
             self.rival_deployment = deployment
         return self.rival_servers

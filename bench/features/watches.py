@@ -6,8 +6,8 @@ from functools import partial
 import wire
 from ensemble import BenchError
 
-from .client import ask_command, watch
-from .trial import Feature, Passes, Trial
+from .client import ask_command, close_sessions, open_sessions, watch
+from .trial import SESSION_TIMEOUT_MS, Feature, Passes, Trial
 
 CHANGES = 10_000
 PERSISTENT, RECURSIVE = 0, 1
@@ -24,7 +24,7 @@ def set_watches(data: list[str], exist: list[str], zxid: int = LATEST_ZXID) -> l
 def own_watches(own: int, is_multi: bool, trial: Trial) -> Passes:
     """Each worker watches paths that no other watches. A writer changes one of each worker in turn, or in one multi."""
     writer = trial.connect()
-    workers = [trial.connect() for _ in range(trial.size)]
+    workers = trial.connect_many(trial.size)
     changes = min(own, CHANGES // trial.size)
     paths = [[f"{trial.root}/{worker:04}-{path:03}" for path in range(own)] for worker in range(trial.size)]
     changed = [of_worker[path] for path in range(changes) for of_worker in paths]
@@ -47,7 +47,7 @@ def shared_watch(mode: int, writes: int, trial: Trial) -> Passes:
     path = f"{trial.root}/a"
     writer = trial.connect()
     writer.create([path])
-    watchers = [trial.connect() for _ in range(trial.size)]
+    watchers = trial.connect_many(trial.size)
     watched = trial.root if mode == RECURSIVE else path
     for watcher in watchers:
         watcher.call(wire.request(wire.ADD_WATCH, wire.text(watched) + struct.pack(">i", mode)))
@@ -61,7 +61,7 @@ def shared_watch(mode: int, writes: int, trial: Trial) -> Passes:
 
 def one_shot_watch(trial: Trial) -> Passes:
     writer = trial.connect()
-    watchers = [trial.connect() for _ in range(trial.size)]
+    watchers = trial.connect_many(trial.size)
     read = watch(wire.GET_DATA, trial.root)
     while True:
         with trial.timed(trial.size):
@@ -86,8 +86,9 @@ def reconnect_watches(trial: Trial) -> Passes:
     requests = set_watches(create_paths(trial), [])
     while True:
         with trial.timed(trial.size):
-            with trial.connect() as client:
-                client.call_each(requests)
+            clients = open_sessions(trial.servers[0], 1, SESSION_TIMEOUT_MS)
+            clients[0].call_each(requests)
+            close_sessions(clients)
             while b"Total watches:0" not in ask_command(trial.servers[0], "wchs"):
                 pass
         yield
