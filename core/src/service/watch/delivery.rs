@@ -437,7 +437,7 @@ impl WatchTable {
             });
         self.meter.charge((1 + lookups) * work::LOOKUP);
         if !is_fired {
-            self.address_events(lookups);
+            self.address_events(conn, lookups);
             let to = self.skip(conn, at + 1, misses + lookups);
             self.advance(conn, at, to);
             return None;

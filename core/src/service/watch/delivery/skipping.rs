@@ -146,7 +146,11 @@ impl WatchTable {
     }
 
     /// Addresses as many events as a miss with this number of lookups pays for.
-    pub(super) fn address_events(&mut self, lookups: usize) {
+    pub(super) fn address_events(&mut self, conn: ConnId, lookups: usize) {
+        // Such a search costs less than addressing, which would only delay this connection.
+        if self.search_lookups(conn) <= VISITS_PER_MISS {
+            return;
+        }
         let mut credit = lookups * VISITS_PER_MISS;
         let first = Position {
             event: self.log.first,
