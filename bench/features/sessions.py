@@ -58,7 +58,7 @@ def expire_sessions(trial: Trial) -> Passes:
     while True:
         with trial.timed(trial.size):
             for batch in wire.batches(creates, SESSIONS_BATCH):
-                clients = open_sessions(trial.servers[0], len(batch), timeout_ms=2000)
+                clients = open_sessions(trial.servers[0], len(batch), timeout_ms=4000)
                 call_all(clients, batch)
                 for client in clients:
                     client.drop()

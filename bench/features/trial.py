@@ -22,7 +22,6 @@ SESSION_TIMEOUT_MS = 3_600_000
 SASL_USER, SASL_PASSWORD = "bench", "secret"
 SETTINGS = {
     "4lw.commands.whitelist": "*",
-    "minSessionTimeout": 1000,
     "maxSessionTimeout": SESSION_TIMEOUT_MS,
     "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
 }
