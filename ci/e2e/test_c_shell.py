@@ -76,6 +76,8 @@ Watcher DELETED_EVENT state = CONNECTED_STATE for path /a
 MAIN_THREAD = re.compile(r"(Creating|Error) .*\n")
 # Output that varies between runs.
 NOISE = re.compile(r"Got a new|time = |\s*(ctime|mtime|czxid|mzxid)|\s*$")
+# The names in a list of children, whose order is unspecified.
+CHILDREN = re.compile(r"(?:^\t[\w-]+\n)+", re.MULTILINE)
 
 
 class CShell(KazooTestCase):
@@ -90,4 +92,5 @@ class CShell(KazooTestCase):
             shell.stdin.flush()
             printed = takewhile(lambda line: not line.startswith("/end:"), shell.stderr)
             lines = MAIN_THREAD.sub("", "".join(printed)).splitlines(keepends=True)
-            assert "".join(line for line in lines if not NOISE.match(line)) == EXPECTED
+            output = "".join(line for line in lines if not NOISE.match(line))
+            assert CHILDREN.sub(lambda names: "".join(sorted(names[0].splitlines(keepends=True))), output) == EXPECTED
