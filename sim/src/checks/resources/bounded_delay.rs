@@ -23,6 +23,8 @@ const DELAY_NS_MAX: u64 = 100_000_000;
 const TIME_SLICE_NS_MAX: u64 = 20_000_000;
 /// Backpressure begins when a client's unread responses exceed its backlog limit divided by this.
 const BACKPRESSURE_DIVISOR: u64 = 16;
+/// How long the pool's backpressure may outlast its cause, unless the client reads.
+const POOL_RECHECK_MS: u64 = 250;
 
 #[derive(Default)]
 struct BoundedDelay {
@@ -32,6 +34,9 @@ struct BoundedDelay {
     /// entries are dropped.
     begun: VecDeque<(Mono, u64)>,
     clients: BTreeMap<ConnId, ClientWork>,
+    /// The clients that the pool has stopped and that have not read since, each with the time by
+    /// which the server must have looked at the pool again.
+    stopped: BTreeMap<ConnId, Mono>,
 }
 
 #[derive(Default)]
@@ -60,7 +65,8 @@ inventory::submit!(
             FactKind::Input,
             FactKind::Response,
             FactKind::Output,
-            FactKind::StepEnded
+            FactKind::StepEnded,
+            FactKind::SocketWritten
         ]
     )
     .with_topics(&[])
@@ -112,9 +118,13 @@ impl Check for BoundedDelay {
             Fact::Input(Input::ClientClosed { conn })
             | Fact::Output(_, Output::ClientClose { conn, .. }) => _ = self.clients.remove(conn),
             Fact::StepEnded(step) if matches!(step.input, Some(Input::ClientFrame { .. })) => {
-                for conn in Pool::of(model.process(seen)).under_backpressure() {
-                    self.record_backpressure(conn);
-                }
+                let pool = Pool::of(model.process(seen));
+                self.record_pool_backpressure(step.now.mono, pool.under_backpressure());
+            }
+            Fact::SocketWritten { socket, accepted } if !accepted.is_empty() => {
+                let sockets = &model.process(seen).client_sockets;
+                self.stopped
+                    .retain(|conn, _| sockets.id_of(*conn) != Some(socket));
             }
             _ => {}
         }
@@ -177,6 +187,17 @@ impl BoundedDelay {
         }
     }
 
+    fn record_pool_backpressure(&mut self, now: Mono, conns: impl Iterator<Item = ConnId>) {
+        self.stopped
+            .extend(conns.map(|conn| (conn, now.plus_ms(POOL_RECHECK_MS))));
+        self.stopped.retain(|_, recheck_at| now < *recheck_at);
+        for conn in self.stopped.keys() {
+            if let Some(client) = self.clients.get_mut(conn) {
+                client.ready_ns = self.work_ns;
+            }
+        }
+    }
+
     /// Records that a client was not ready for its next request until now.
     fn record_backpressure(&mut self, conn: ConnId) {
         if let Some(client) = self.clients.get_mut(&conn) {
@@ -188,8 +209,10 @@ impl BoundedDelay {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checks::resources::testing::*;
     use crate::checks::testing::*;
     use gamekeeper_core::base::SessionId;
+    use gamekeeper_core::base::memory::Use;
 
     /// One client keeps the server busy for 150 ms. The server then handles a request of another
     /// client, which it received at `received_ms`.
@@ -224,6 +247,32 @@ mod tests {
             script.emit(1, &[Output::ClientPause { conn, pause: false }])
         });
         script.assert_holds(Invariant::BoundedDelay);
+    }
+
+    #[test]
+    fn the_pools_backpressure_lasts_until_the_client_reads_or_the_server_rechecks() {
+        let busy_for = |busy_ms: u64, read_bytes: usize| {
+            let mut script = small_pool(Invariant::BoundedDelay);
+            let stopped = add_client(&mut script);
+            let greedy = script.connect(1, SessionId(8), 10_000);
+            script.emit(1, &[response(stopped, 8 * KIB)]);
+            let waiting = script.read(1, stopped, vec![0; 10].into());
+            let shortage = charge_pool(&script, Use::Responses, 700 * KIB);
+            let input = script.read(1, greedy, vec![0; 10].into());
+            script.step(1, input, &[]);
+            drop(shortage);
+            write_socket(&mut script, stopped, read_bytes);
+            for _ in 0..busy_ms / 10 {
+                let input = script.read(1, greedy, vec![0; 100_000].into());
+                script.step(1, input, &[]);
+                script.advance_ms(10);
+            }
+            script.step(1, waiting, &[]);
+            script
+        };
+        busy_for(300, 0).assert_holds(Invariant::BoundedDelay);
+        busy_for(400, 0).assert_violates(Invariant::BoundedDelay);
+        busy_for(150, KIB).assert_violates(Invariant::BoundedDelay);
     }
 
     #[test]
