@@ -54,10 +54,11 @@ impl DeferredWatches {
         self.by_start.range(own).next().map(|(key, _)| key.start)
     }
 
-    pub fn contains(&self, conn: ConnId, id: PathId) -> bool {
+    /// The earliest start of a connection's watches of one path.
+    pub fn first_start_of(&self, conn: ConnId, id: PathId) -> Option<u64> {
         let key = |start| ByPath { conn, id, start };
         let starts = key(0)..=key(u64::MAX);
-        self.by_path.range(starts).next().is_some()
+        self.by_path.range(starts).next().map(|key| key.start)
     }
 
     pub fn add_to(&self, inventory: &mut Inventory) {

@@ -726,6 +726,35 @@ mod tests {
     }
 
     #[test]
+    fn a_deferred_watch_costs_nothing_for_the_events_before_it() {
+        let work_after = |events: u64| {
+            let mut table = table();
+            let late = ConnId(1);
+            table.insert(late, "/first", Modes::DATA).unwrap();
+            table.insert(ConnId(2), "/hot", Modes::RECURSIVE).unwrap();
+            let mut zxid = 0;
+            let mut publish = |table: &mut WatchTable, path| {
+                zxid += 1;
+                let changed = event(EventType::NodeDataChanged, path);
+                table.publish(&changed, Zxid(zxid), Zxid(zxid - 1));
+            };
+            publish(&mut table, "/first");
+            (0..events).for_each(|_| publish(&mut table, "/hot"));
+            table.insert(late, "/hot", Modes::DATA).unwrap();
+            publish(&mut table, "/hot");
+
+            table.meter.begin_step();
+            let mut received = Vec::new();
+            while table.next_event_zxid(late).is_some() {
+                pass(&mut table, late, &mut received);
+            }
+            assert_eq!(received, [1, events as i64 + 2]);
+            table.meter.spent()
+        };
+        assert_eq!(work_after(1_000), work_after(10));
+    }
+
+    #[test]
     fn only_connections_far_behind_are_closed_when_the_log_is_full() {
         let mut table = table();
         let slow = ConnId(1);

@@ -405,7 +405,7 @@ impl WatchTable {
             .clients
             .get_mut(&conn)
             .expect("a watcher's connection is registered");
-        let is_left = after != Modes(0) || self.deferred.contains(conn, id);
+        let is_left = after != Modes(0) || self.deferred.first_start_of(conn, id).is_some();
         let watcher = Watcher {
             conn,
             modes: before,

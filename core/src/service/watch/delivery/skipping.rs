@@ -238,9 +238,11 @@ impl WatchTable {
         self.meter.charge(self.search_lookups(conn) * work::LOOKUP);
         let next_watched = |(topic, numbers): (&Topic, &VecDeque<u64>)| {
             let number = first_from(numbers, next)?;
-            let is_watched = self.modes(conn, topic.id).has(topic.change.modes())
-                || self.deferred.contains(conn, topic.id);
-            is_watched.then_some(number)
+            if self.modes(conn, topic.id).has(topic.change.modes()) {
+                return Some(number);
+            }
+            let start = self.deferred.first_start_of(conn, topic.id)?;
+            first_from(numbers, start.max(number))
         };
         let first = if paths.len() <= index.len() {
             paths
