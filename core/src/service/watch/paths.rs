@@ -134,6 +134,13 @@ impl WatchedPaths {
         let table = &mut self.by_id[table_of(id)];
         let entry = table.find_entry(widen(id as u32), |(_, found)| *found == number);
         entry.expect("every path is found by its id").remove();
+        if table.len() < table.capacity() / 8 {
+            table.shrink_to(2 * table.len(), |entry| widen(entry.0));
+        }
+        if self.chunks.len() > 1 && self.is_empty() {
+            self.chunks = Vec::new();
+            self.free = Vec::new();
+        }
     }
 }
 

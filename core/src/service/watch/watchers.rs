@@ -7,8 +7,9 @@ use crate::base::ConnId;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 
-/// The most watchers that are kept in one list.
-const FEW_MAX: usize = 16;
+/// The most watchers that are kept in one list. [`Groups`] take up to 2 KiB however small they are,
+/// and the memory charged for half as many watchers must cover that.
+const FEW_MAX: usize = 128;
 
 #[derive(Clone, Copy, Debug)]
 #[repr(C, packed)] // Otherwise it takes 16 bytes.
@@ -45,8 +46,13 @@ type Groups = [BTreeSet<ConnId>; Modes::ALL.0 as usize + 1];
 
 #[derive(Clone, Debug)]
 pub(super) enum Watchers {
+    /// Sorted by connection.
     Few(Vec<Watcher>),
     Many(Box<Groups>),
+}
+
+fn position(watchers: &[Watcher], conn: ConnId) -> Result<usize, usize> {
+    watchers.binary_search_by_key(&conn, |watcher| watcher.conn)
 }
 
 impl Watchers {
@@ -119,10 +125,7 @@ impl Watchers {
     /// The active watches of a connection, or `None` if it is not a watcher.
     pub fn modes(&self, conn: ConnId) -> Option<Modes> {
         match self {
-            Watchers::Few(watchers) => watchers
-                .iter()
-                .find(|watcher| { watcher.conn } == conn)
-                .map(|watcher| watcher.modes),
+            Watchers::Few(watchers) => position(watchers, conn).ok().map(|at| watchers[at].modes),
             Watchers::Many(_) => self
                 .groups()
                 .find_map(|(modes, conns)| conns.contains(&conn).then_some(modes)),
@@ -137,10 +140,10 @@ impl Watchers {
                 .next()?;
             Some(Watcher { conn, modes })
         });
-        self.few()
-            .iter()
+        let few = self.few();
+        few.get(few.partition_point(|watcher| Some(watcher.conn) <= after))
             .copied()
-            .filter(|watcher| Some(watcher.conn) > after)
+            .into_iter()
             .chain(grouped)
             .min_by_key(|watcher| watcher.conn)
     }
@@ -150,9 +153,15 @@ impl Watchers {
         let conn = before.conn;
         match self {
             Watchers::Few(watchers) => {
-                watchers.retain(|watcher| { watcher.conn } != conn);
-                watchers.extend(after.map(|modes| Watcher { conn, modes }));
-                if watchers.len() > FEW_MAX {
+                match (position(watchers, conn), after) {
+                    (Ok(at), Some(modes)) => watchers[at].modes = modes,
+                    (Ok(at), None) => _ = watchers.remove(at),
+                    (Err(at), Some(modes)) => watchers.insert(at, Watcher { conn, modes }),
+                    (Err(_), None) => {}
+                }
+                if watchers.len() < watchers.capacity() / 4 {
+                    watchers.shrink_to(2 * watchers.len());
+                } else if watchers.len() > FEW_MAX {
                     let mut groups = Box::<Groups>::default();
                     for watcher in watchers {
                         groups[usize::from(watcher.modes.0)].insert(watcher.conn);
@@ -165,7 +174,9 @@ impl Watchers {
                 if let Some(modes) = after {
                     groups[usize::from(modes.0)].insert(conn);
                 } else if self.count(|_| true) <= FEW_MAX / 2 {
-                    *self = Watchers::Few(self.all().collect());
+                    let mut watchers = Vec::from_iter(self.all());
+                    watchers.sort_unstable_by_key(|watcher| watcher.conn);
+                    *self = Watchers::Few(watchers);
                 }
             }
         }
@@ -182,8 +193,8 @@ mod tests {
     proptest! {
         #[test]
         fn watchers_equal_a_map(
-            steps in prop::collection::vec((0..40u64, 0..20u8), 0..100),
-            removed_below in 0..40u64,
+            steps in prop::collection::vec((0..300u64, 0..20u8), 0..600),
+            removed_below in 0..300u64,
         ) {
             let mut watchers = Watchers::new();
             let mut model = BTreeMap::new();
@@ -196,6 +207,9 @@ mod tests {
                 model.extend(after.map(|bits| (conn, bits)));
                 watchers.replace(Watcher { conn, modes: before.unwrap_or(Modes(0)) }, after.map(Modes));
                 prop_assert_eq!(watchers.is_empty(), model.is_empty());
+                if let Watchers::Few(list) = &watchers {
+                    prop_assert!(list.capacity() < 4 * (list.len() + 1));
+                }
             }
             let listed: Vec<_> = successors(watchers.after(None), |last| watchers.after(Some(last.conn)))
                 .map(|watcher| (watcher.conn, watcher.modes.0))
