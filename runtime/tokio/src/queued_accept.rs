@@ -157,11 +157,13 @@ mod tests {
                 .unwrap();
             let mut roots = RootCertStore::empty();
             roots.add(issued.cert.der().clone()).unwrap();
-            let client = ClientConfig::builder_with_provider(PROVIDER.clone().into())
+            let mut client = ClientConfig::builder_with_provider(PROVIDER.clone().into())
                 .with_safe_default_protocol_versions()
                 .unwrap()
                 .with_root_certificates(roots)
                 .with_no_client_auth();
+            // Each ClientHello then contains this byte.
+            client.alpn_protocols = vec![vec![ALERT]];
             let client = ClientConnection::new(client.into(), "server".try_into().unwrap());
 
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -182,11 +184,16 @@ mod tests {
             }
         }
 
-        async fn send(&mut self) {
+        fn take_output(&mut self) -> Vec<u8> {
             let mut bytes = Vec::new();
             while self.client.wants_write() {
                 self.client.write_tls(&mut bytes).unwrap();
             }
+            bytes
+        }
+
+        async fn send(&mut self) {
+            let bytes = self.take_output();
             self.socket.write_all(&bytes).await.unwrap();
         }
 
@@ -209,9 +216,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_handshake_with_a_second_hello_completes() {
+    async fn a_handshake_with_a_second_hello_in_pieces_completes() {
         let mut handshake = Handshake::begin().await;
+        handshake.socket.set_nodelay(true).unwrap();
         handshake.send().await;
+        handshake.receive().await;
+        let hello = handshake.take_output();
+        let split = hello.iter().position(|byte| *byte == ALERT).unwrap();
+        for piece in [&hello[..split], &hello[split..]] {
+            // The server reads each piece in a turn of its own.
+            let _turn = handshake.queue.wait(Instant::now()).await.unwrap();
+            handshake.socket.write_all(piece).await.unwrap();
+            while handshake.queue.waiting_count() == 0 {
+                assert!(!handshake.server.is_finished());
+                yield_now().await;
+            }
+        }
         while handshake.client.is_handshaking() {
             handshake.receive().await;
             handshake.send().await;

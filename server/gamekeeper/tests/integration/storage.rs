@@ -1,5 +1,6 @@
 //! Corrupt logs in an ensemble, and backups that share their files with a server.
 
+use crate::binary::run;
 use crate::deployment::{Host, assert_nodes, bootstrap, hosts, kill_all, start_all, wait_until};
 use std::fs;
 use std::path::Path;
@@ -55,6 +56,25 @@ fn corrupt_servers_change_nothing_until_there_is_a_leader() {
         let mut names = files.map(|file| file.expect("lists").file_name());
         !names.any(|name| name.to_string_lossy().starts_with("corrupt."))
     });
+}
+
+#[test]
+fn dump_reports_a_corrupt_record() {
+    let all = stopped_ensemble();
+    let has_record = |bytes: &[u8]| bytes.windows(6).any(|window| window == b"node-1");
+    let mut files = all[0].files().into_iter();
+    let (segment, _) = files.find(|(_, bytes)| has_record(bytes)).expect("exists");
+    let dump = || run(&["dump", &segment.to_string_lossy()]);
+    let (code, text) = dump();
+    assert!(code == Some(0) && text.contains("/node-1"), "{text}");
+
+    flip(&all[0]);
+    let (code, text) = dump();
+    assert!(code == Some(2) && text.contains("is corrupt"), "{text}");
+    assert!(
+        !text.contains("node-1") && text.contains("/node-2"),
+        "{text}"
+    );
 }
 
 #[test]
