@@ -10,12 +10,14 @@ from .trial import Passes, Trial, tool_feature
 
 WORKLOADS = ["register", "lock", "sessions", "watches", "multi", "acls", "caches"]
 ANY_VERDICT = (0, 1, 3)
+VOTERS_MAX = 9
 
 
-def write_scenario(trial: Trial, workload: str, seconds: int = 30, clients: int = 6) -> list[object]:
+def write_scenario(trial: Trial, workload: str, seconds: int = 30, clients: int = 6, servers: int = 3) -> list[object]:
     """Returns the arguments of `sim`. The seed generates the faults."""
+    voters = min(servers, VOTERS_MAX)
     (trial.directory / "scenario.toml").write_text(
-        "cluster = { voters = 3, observers = 0 }\n"
+        f"cluster = {{ voters = {voters}, observers = {servers - voters} }}\n"
         f"phases = {{ faults_ms = {seconds * 1000} }}\n"
         f'workloads = [{{ kind = "{workload}", clients = {clients} }}]\n'
     )
@@ -49,9 +51,9 @@ def shrink(trial: Trial) -> Passes:
         yield
 
 
-def reject_plan(trial: Trial) -> Passes:
-    fault = '{ kind = "pause", target = "server 4" }'
-    faults = [f"{{ at_ms = {1000 * number}, for_ms = 10, fault = {fault} }}" for number in range(trial.size)]
+def reject_plan(target: str, trial: Trial) -> Passes:
+    fault = f'{{ kind = "pause", target = "{target}" }}'
+    faults = [f"{{ at_ms = {100 * number}, for_ms = 10, fault = {fault} }}" for number in range(trial.size)]
     text = "cluster = { voters = 3, observers = 0, spares = 0 }\nphases = { faults_ms = 80000000 }\n"
     (trial.directory / "plan.toml").write_text(text + "plan = [\n" + ",\n".join(faults) + "]\n")
     while True:
@@ -87,11 +89,13 @@ def read_results(arguments: list[str], is_failing: bool, trial: Trial) -> Passes
 FEATURES = [
     tool_feature("`sim`, `mix`, by duration", partial(simulate, ["mix"], "seconds"), 60, "s", "event"),
     tool_feature("`sim`, `mix`, by clients", partial(simulate, ["mix"], "clients"), 6, "clients", "event"),
+    tool_feature("`sim`, `mix`, by servers", partial(simulate, ["mix"], "servers"), 1, "server", "event"),
     tool_feature("`sim`, seven workloads, by duration", partial(simulate, WORKLOADS, "seconds"), 30, "s", "event"),
     tool_feature("`sim`, seven workloads, by clients", partial(simulate, WORKLOADS, "clients"), 6, "clients", "event"),
     tool_feature("`sim report --out`", report, 60, "s", "second"),
     tool_feature("`sim shrink`", shrink, 24, "s", "run and second"),
-    tool_feature("`sim`, a mistake in every fault", reject_plan, 1000, "faults", "fault"),
+    tool_feature("`sim`, a mistake in every fault", partial(reject_plan, "server 4"), 1000, "faults", "fault"),
+    tool_feature("`sim`, a plan beyond the limit", partial(reject_plan, "server 1"), 10_001, "faults", "fault"),
     tool_feature("`sim merge`, valid runs", partial(read_results, ["merge", "sweep"], False), 2000, "runs", "run"),
     tool_feature("`sim merge`, failing runs", partial(read_results, ["merge", "sweep"], True), 1000, "runs", "run"),
     tool_feature("`sim diff`", partial(read_results, ["diff", "sweep", "sweep"], False), 2000, "runs", "run"),
