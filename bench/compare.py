@@ -261,13 +261,13 @@ def build_zkbench():
     return find_cargo_output("profile", "release") / "zkbench"
 
 
-def describe_build(binary):
+def describe_build(binary, unrecorded="build options unknown"):
     """Returns a server's version, and its build options if release.sh has recorded them for this very file."""
     path = Path(shutil.which(binary) or binary).resolve()
     record = Path(f"{path}.build")
     checksum, _, options = (record.read_text() if record.exists() else "").strip().partition(" ")
     if checksum != hashlib.sha256(path.read_bytes()).hexdigest():
-        options = "build options unknown"
+        options = unrecorded
     return f"`{run(binary, '--version')}` ({options})"
 
 

@@ -40,7 +40,8 @@ def main() -> int:
     args.out.mkdir(parents=True, exist_ok=True)
     binaries = args.binaries or build_binaries()
     rival = None if args.alone else compare.find_rival(args)
-    conditions = f"Measured with {compare.describe_build(binaries / 'gamekeeper')}\n"
+    options = "build options unknown" if args.binaries else "Cargo profile `release`"
+    conditions = f"Measured with {compare.describe_build(binaries / 'gamekeeper', options)}\n"
     if rival:
         conditions += f"and {rival.description},\n"
     conditions += f"on {compare.describe_machine()}, in {args.rounds} rounds of {args.seconds:g} s of CPU time.\n"
