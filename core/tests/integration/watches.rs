@@ -57,7 +57,7 @@ impl WatchedTree {
 
     fn watch(&mut self, conn: ConnId, kind: WatchKind, path: &str) {
         self.watches
-            .add(conn, path, kind)
+            .add(conn, &path.into(), kind)
             .expect("the watch is within the limits");
     }
 }

@@ -159,7 +159,7 @@ impl EventLog {
         &mut self.events[(number - self.first) as usize]
     }
 
-    /// Records that a connection has added a watch.
+    /// Records that a connection has added its first watch.
     pub fn add_watcher(&mut self, conn: ConnId) {
         if !self.is_behind(conn) {
             self.idle.insert(conn);
@@ -651,7 +651,7 @@ mod tests {
                 let path = PATHS[path];
                 match action {
                     0 | 1 => {
-                        table.insert(conn, path, MODES[choice]).unwrap();
+                        table.insert(conn, &path.into(), MODES[choice]).unwrap();
                         model[at].push((path, MODES[choice]));
                     }
                     6 => table.set_socket_full(conn, choice < 2),
@@ -691,10 +691,10 @@ mod tests {
         for worker in 0..workers {
             let conn = ConnId(worker);
             table.add_conn(conn, [127, 0, 0, 1].into());
-            table.insert(conn, "/", Modes::DATA).unwrap();
+            table.insert(conn, &"/".into(), Modes::DATA).unwrap();
             for path in 0..own {
                 let path = format!("/{}-{path}", worker / sharers);
-                table.insert(conn, &path, modes).unwrap();
+                table.insert(conn, &path.as_str().into(), modes).unwrap();
             }
         }
         table.meter.begin_step();
@@ -730,8 +730,10 @@ mod tests {
         let work_after = |events: u64| {
             let mut table = table();
             let late = ConnId(1);
-            table.insert(late, "/first", Modes::DATA).unwrap();
-            table.insert(ConnId(2), "/hot", Modes::RECURSIVE).unwrap();
+            table.insert(late, &"/first".into(), Modes::DATA).unwrap();
+            table
+                .insert(ConnId(2), &"/hot".into(), Modes::RECURSIVE)
+                .unwrap();
             let mut zxid = 0;
             let mut publish = |table: &mut WatchTable, path| {
                 zxid += 1;
@@ -740,7 +742,7 @@ mod tests {
             };
             publish(&mut table, "/first");
             (0..events).for_each(|_| publish(&mut table, "/hot"));
-            table.insert(late, "/hot", Modes::DATA).unwrap();
+            table.insert(late, &"/hot".into(), Modes::DATA).unwrap();
             publish(&mut table, "/hot");
 
             table.meter.begin_step();
@@ -760,9 +762,11 @@ mod tests {
         let slow = ConnId(1);
         let other = ConnId(2);
         let unserved = ConnId(3);
-        table.insert(unserved, "/other", Modes::DATA).unwrap();
-        table.insert(slow, "/", Modes::RECURSIVE).unwrap();
-        table.insert(other, "/other", Modes::DATA).unwrap();
+        table
+            .insert(unserved, &"/other".into(), Modes::DATA)
+            .unwrap();
+        table.insert(slow, &"/".into(), Modes::RECURSIVE).unwrap();
+        table.insert(other, &"/other".into(), Modes::DATA).unwrap();
         // Force the next event to mark every connection as behind.
         table.log.wasted_visits = 3 * VISITS_PER_MARK;
         let long = event(EventType::NodeDeleted, &"/long".repeat(200_000));
@@ -782,7 +786,7 @@ mod tests {
         let mut table = table();
         let conn = ConnId(1);
         table.limits.congested_bytes = 10_000;
-        table.insert(conn, "/", Modes::RECURSIVE).unwrap();
+        table.insert(conn, &"/".into(), Modes::RECURSIVE).unwrap();
         let created = event(EventType::NodeCreated, "/a");
         for (is_full, events, is_congested) in [
             (true, 100, false),
@@ -801,7 +805,9 @@ mod tests {
     fn corrupt_state_is_reported() {
         let check = |words, corrupt: fn(&mut WatchTable)| {
             let mut watches = table();
-            watches.insert(ConnId(1), "/", Modes::RECURSIVE).unwrap();
+            watches
+                .insert(ConnId(1), &"/".into(), Modes::RECURSIVE)
+                .unwrap();
             watches.publish(&event(EventType::NodeCreated, "/a"), Zxid(1), Zxid(0));
             assert_eq!(watches.check_invariants(|conn| conn.0 == 1), Ok(()));
             corrupt(&mut watches);

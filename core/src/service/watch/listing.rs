@@ -5,7 +5,6 @@ use super::watchers::Watcher;
 use super::{Modes, PathId, PathNumber, WatchTable};
 use crate::base::ConnId;
 use std::iter::successors;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 /// The watches of one connection on one path.
@@ -59,12 +58,11 @@ impl WatchTable {
         conn: ConnId,
         after: Option<PathNumber>,
     ) -> impl Iterator<Item = ListedWatch<'_>> + use<'_> {
-        let later = (after.map_or(Unbounded, Excluded), Unbounded);
         self.clients
             .get(&conn)
             .into_iter()
-            .flat_map(move |client| client.paths.range(later))
-            .filter_map(move |&number| {
+            .flat_map(move |client| client.paths.after(after))
+            .filter_map(move |number| {
                 let watched = &self.paths[number];
                 Some(ListedWatch {
                     number,

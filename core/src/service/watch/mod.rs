@@ -20,6 +20,7 @@
 mod deferred;
 pub mod delivery;
 mod listing;
+mod path_set;
 mod paths;
 mod watchers;
 
@@ -38,7 +39,9 @@ use crate::proto::{AddWatchMode, EventType, SetWatches, WatcherEvent, WatcherTyp
 use crate::service::tree::PathHasher;
 use deferred::DeferredWatches;
 use delivery::EventLog;
+use path_set::PathSet;
 use paths::{WatchedPath, WatchedPaths};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::net::IpAddr;
@@ -128,7 +131,7 @@ impl IdHasher {
 struct Client {
     /// The [`client_key`] of its address.
     addr: IpAddr,
-    paths: BTreeSet<PathNumber>,
+    paths: PathSet,
     /// The memory that its watches would use if no other connection watched the same paths.
     bytes: usize,
     /// The number of its watches in the data table.
@@ -252,7 +255,7 @@ impl WatchTable {
     pub fn add_conn(&mut self, conn: ConnId, addr: IpAddr) {
         let client = Client {
             addr: client_key(addr),
-            paths: BTreeSet::new(),
+            paths: PathSet::default(),
             bytes: 0,
             data_watches: 0,
         };
@@ -260,7 +263,12 @@ impl WatchTable {
     }
 
     /// Adds a one-shot watch. Adding it again changes nothing.
-    pub fn add(&mut self, conn: ConnId, path: &str, kind: WatchKind) -> Result<(), TooManyWatches> {
+    pub fn add(
+        &mut self,
+        conn: ConnId,
+        path: &Arc<str>,
+        kind: WatchKind,
+    ) -> Result<(), TooManyWatches> {
         let modes = match kind {
             WatchKind::Data => Modes::DATA,
             WatchKind::Child => Modes::CHILD,
@@ -272,7 +280,7 @@ impl WatchTable {
     pub fn add_persistent(
         &mut self,
         conn: ConnId,
-        path: &str,
+        path: &Arc<str>,
         mode: AddWatchMode,
     ) -> Result<(), TooManyWatches> {
         let modes = match mode {
@@ -282,7 +290,12 @@ impl WatchTable {
         self.insert(conn, path, modes)
     }
 
-    fn insert(&mut self, conn: ConnId, path: &str, modes: Modes) -> Result<(), TooManyWatches> {
+    fn insert(
+        &mut self,
+        conn: ConnId,
+        path: &Arc<str>,
+        modes: Modes,
+    ) -> Result<(), TooManyWatches> {
         let id = self.id(path);
         // Searching the tables takes most of the time, so adding a watch that already exists is
         // charged as much work as adding a new one.
@@ -311,19 +324,25 @@ impl WatchTable {
             more += RECURSIVE_WATCH_BYTES;
         }
         if more > 0 {
-            let of_addr = self.addr_bytes.get(&client.addr).copied().unwrap_or(0);
+            let entry = self.addr_bytes.entry(client.addr);
+            let of_addr = match &entry {
+                Entry::Occupied(bytes) => *bytes.get(),
+                Entry::Vacant(_) => 0,
+            };
             let cap = self.limits.bytes;
             if more > fair_room(cap, cap - self.bytes, of_addr, client.bytes) {
                 self.rejected += 1;
                 return Err(TooManyWatches);
             }
             client.bytes += alone;
-            self.addr_bytes.insert(client.addr, of_addr + alone);
+            *entry.or_default() += alone;
             self.bytes += more;
         }
-        let number = known.unwrap_or_else(|| self.paths.insert(id, path));
+        let number = known.unwrap_or_else(|| self.paths.insert(id, path.clone()));
         if is_new {
-            self.log.add_watcher(conn);
+            if client.paths.is_empty() {
+                self.log.add_watcher(conn);
+            }
             client.paths.insert(number);
         }
         let before = Watcher {
@@ -414,7 +433,7 @@ impl WatchTable {
             .update(client, watchers, watcher, is_left.then_some(after));
         if !is_left {
             self.meter.charge(work::CHANGE);
-            client.paths.remove(&number);
+            client.paths.remove(number);
             refund += path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
         }
@@ -475,7 +494,7 @@ impl WatchTable {
                 .get(&conn)
                 .and_then(|client| client.paths.last())
             {
-                Some(number) => drop(self.take_at(*number, conn, Modes::ALL)),
+                Some(number) => drop(self.take_at(number, conn, Modes::ALL)),
                 None => {
                     self.clients.remove(&conn);
                     self.closed.pop();
@@ -649,8 +668,8 @@ mod tests {
     #[test]
     fn a_watch_fires_once_and_only_for_its_kind() {
         let mut w = table(WatchLimits::default());
-        w.add(A, "/n", WatchKind::Data).unwrap();
-        w.add(A, "/n", WatchKind::Data).unwrap();
+        w.add(A, &"/n".into(), WatchKind::Data).unwrap();
+        w.add(A, &"/n".into(), WatchKind::Data).unwrap();
         assert!(w.trigger(EventType::NodeChildrenChanged, "/n").is_empty());
         assert_eq!(w.trigger(EventType::NodeDataChanged, "/n"), [A]);
         assert!(w.trigger(EventType::NodeDataChanged, "/n").is_empty());
@@ -659,8 +678,8 @@ mod tests {
     #[test]
     fn watches_are_removed_with_their_connection() {
         let mut w = table(WatchLimits::default());
-        w.add(A, "/n", WatchKind::Data).unwrap();
-        w.add(B, "/n", WatchKind::Data).unwrap();
+        w.add(A, &"/n".into(), WatchKind::Data).unwrap();
+        w.add(B, &"/n".into(), WatchKind::Data).unwrap();
         w.remove_conn(A);
         w.clean_up();
         assert_eq!(w.trigger(EventType::NodeCreated, "/n"), [B]);
@@ -750,7 +769,7 @@ mod tests {
         });
         let mut add = |conn: ConnId| {
             let paths = (0..99).map(|i| format!("/{}{i:02}", conn.0));
-            let added = |path: &String| w.add(conn, path, WatchKind::Data).is_ok();
+            let added = |path: &String| w.add(conn, &path.as_str().into(), WatchKind::Data).is_ok();
             paths.take_while(added).count()
         };
         assert_eq!([add(A), add(B), add(C)], [52, 1, 3]);
@@ -764,8 +783,9 @@ mod tests {
         let mut w = table(WatchLimits::default());
         let path = "/a".repeat(1000);
         for conn in [A, B, C] {
-            w.add(conn, &path, WatchKind::Data).unwrap();
-            w.add(conn, &path, WatchKind::Child).unwrap();
+            w.add(conn, &path.as_str().into(), WatchKind::Data).unwrap();
+            w.add(conn, &path.as_str().into(), WatchKind::Child)
+                .unwrap();
         }
         assert_eq!(
             (w.bytes(), w.len()),
@@ -778,10 +798,11 @@ mod tests {
     #[test]
     fn persistent_watches_stay_and_recursive_ones_cover_descendants() {
         let mut w = table(WatchLimits::default());
-        w.add_persistent(A, "/n", AddWatchMode::Persistent).unwrap();
-        w.add_persistent(B, "/", AddWatchMode::PersistentRecursive)
+        w.add_persistent(A, &"/n".into(), AddWatchMode::Persistent)
             .unwrap();
-        w.add(A, "/n", WatchKind::Data).unwrap();
+        w.add_persistent(B, &"/".into(), AddWatchMode::PersistentRecursive)
+            .unwrap();
+        w.add(A, &"/n".into(), WatchKind::Data).unwrap();
         for _ in 0..2 {
             assert_eq!(w.trigger(EventType::NodeDataChanged, "/n"), [A, B]);
             assert_eq!(w.trigger(EventType::NodeChildrenChanged, "/n"), [A]);
@@ -794,9 +815,10 @@ mod tests {
     #[test]
     fn watches_are_removed_by_type() {
         let mut w = table(WatchLimits::default());
-        w.add(A, "/n", WatchKind::Child).unwrap();
-        w.add_persistent(A, "/n", AddWatchMode::Persistent).unwrap();
-        w.add_persistent(A, "/n", AddWatchMode::PersistentRecursive)
+        w.add(A, &"/n".into(), WatchKind::Child).unwrap();
+        w.add_persistent(A, &"/n".into(), AddWatchMode::Persistent)
+            .unwrap();
+        w.add_persistent(A, &"/n".into(), AddWatchMode::PersistentRecursive)
             .unwrap();
         assert!(!w.remove(A, "/n", WatcherType::Data));
         assert!(!w.remove(B, "/n", WatcherType::Any));
@@ -817,14 +839,14 @@ mod tests {
             ..WatchLimits::default()
         });
         let mode = AddWatchMode::PersistentRecursive;
-        w.add(A, "/m", WatchKind::Data).unwrap();
+        w.add(A, &"/m".into(), WatchKind::Data).unwrap();
         for _ in 0..2 {
-            w.add_persistent(A, "/n", mode).unwrap();
+            w.add_persistent(A, &"/n".into(), mode).unwrap();
             assert_eq!(w.bytes(), conn_bytes);
         }
-        assert_eq!(w.add_persistent(A, "/m", mode), Err(TooManyWatches));
+        assert_eq!(w.add_persistent(A, &"/m".into(), mode), Err(TooManyWatches));
         assert!(w.remove(A, "/n", WatcherType::Any));
-        w.add_persistent(A, "/m", mode).unwrap();
+        w.add_persistent(A, &"/m".into(), mode).unwrap();
         assert!(w.remove(A, "/m", WatcherType::PersistentRecursive));
         assert_eq!(w.bytes(), plain);
         assert_eq!(w.addr_bytes.values().sum::<usize>(), plain);

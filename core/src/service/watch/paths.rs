@@ -17,6 +17,9 @@ const CHUNK_SLOTS: usize = 32;
 /// that cost over time.
 const TABLES: usize = 64;
 
+/// The capacity up to which a shard does not shrink, so that reconnecting clients cause no rehashing.
+const TABLE_KEPT: usize = 1024;
+
 /// The number of a slot. It is reused once its path is no longer watched.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct PathNumber(pub u32);
@@ -99,7 +102,7 @@ impl WatchedPaths {
     }
 
     /// Adds a path that is not watched yet. The caller adds its first watcher.
-    pub fn insert(&mut self, id: PathId, path: &str) -> PathNumber {
+    pub fn insert(&mut self, id: PathId, path: Arc<str>) -> PathNumber {
         if self.free.is_empty() {
             let first = (self.chunks.len() * CHUNK_SLOTS) as u32;
             self.free
@@ -111,7 +114,7 @@ impl WatchedPaths {
         chunk.slots.resize_with(CHUNK_SLOTS, || None);
         chunk.slots[number.slot()] = Some(WatchedPath {
             id,
-            path: path.into(),
+            path,
             watchers: Watchers::new(),
         });
         chunk.used += 1;
@@ -134,7 +137,7 @@ impl WatchedPaths {
         let table = &mut self.by_id[table_of(id)];
         let entry = table.find_entry(widen(id as u32), |(_, found)| *found == number);
         entry.expect("every path is found by its id").remove();
-        if table.len() < table.capacity() / 8 {
+        if table.capacity() > TABLE_KEPT && table.len() < table.capacity() / 8 {
             table.shrink_to(2 * table.len(), |entry| widen(entry.0));
         }
         if self.chunks.len() > 1 && self.is_empty() {

@@ -6,6 +6,7 @@ use super::Modes;
 use crate::base::ConnId;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
+use std::slice;
 
 /// The most watchers that are kept in one list. [`Groups`] take up to 2 KiB however small they are,
 /// and the memory charged for half as many watchers must cover that.
@@ -46,6 +47,8 @@ type Groups = [BTreeSet<ConnId>; Modes::ALL.0 as usize + 1];
 
 #[derive(Clone, Debug)]
 pub(super) enum Watchers {
+    /// Most paths have one watcher, which needs no allocation.
+    One(Watcher),
     /// Sorted by connection.
     Few(Vec<Watcher>),
     Many(Box<Groups>),
@@ -57,11 +60,12 @@ fn position(watchers: &[Watcher], conn: ConnId) -> Result<usize, usize> {
 
 impl Watchers {
     pub fn new() -> Watchers {
-        Watchers::Few(Vec::with_capacity(1))
+        Watchers::Few(Vec::new())
     }
 
     fn few(&self) -> &[Watcher] {
         match self {
+            Watchers::One(watcher) => slice::from_ref(watcher),
             Watchers::Few(watchers) => watchers,
             Watchers::Many(_) => &[],
         }
@@ -69,7 +73,7 @@ impl Watchers {
 
     fn groups(&self) -> impl Iterator<Item = (Modes, &BTreeSet<ConnId>)> {
         let groups = match self {
-            Watchers::Few(_) => &[][..],
+            Watchers::One(_) | Watchers::Few(_) => &[][..],
             Watchers::Many(groups) => &groups[..],
         };
         (0..)
@@ -124,9 +128,10 @@ impl Watchers {
 
     /// The active watches of a connection, or `None` if it is not a watcher.
     pub fn modes(&self, conn: ConnId) -> Option<Modes> {
-        match self {
-            Watchers::Few(watchers) => position(watchers, conn).ok().map(|at| watchers[at].modes),
-            Watchers::Many(_) => self
+        let few = self.few();
+        match position(few, conn) {
+            Ok(at) => Some(few[at].modes),
+            Err(_) => self
                 .groups()
                 .find_map(|(modes, conns)| conns.contains(&conn).then_some(modes)),
         }
@@ -152,7 +157,11 @@ impl Watchers {
     pub fn replace(&mut self, before: Watcher, after: Option<Modes>) {
         let conn = before.conn;
         match self {
-            Watchers::Few(watchers) => {
+            Watchers::One(only) if { only.conn } != conn => {
+                *self = Watchers::Few(vec![*only]);
+                self.replace(before, after);
+            }
+            Watchers::Few(watchers) if !watchers.is_empty() => {
                 match (position(watchers, conn), after) {
                     (Ok(at), Some(modes)) => watchers[at].modes = modes,
                     (Ok(at), None) => _ = watchers.remove(at),
@@ -168,6 +177,11 @@ impl Watchers {
                     }
                     *self = Watchers::Many(groups);
                 }
+            }
+            Watchers::One(_) | Watchers::Few(_) => {
+                *self = after.map_or_else(Watchers::new, |modes| {
+                    Watchers::One(Watcher { conn, modes })
+                });
             }
             Watchers::Many(groups) => {
                 groups[usize::from(before.modes.0)].remove(&conn);

@@ -246,8 +246,8 @@ impl WatchTable {
         };
         let first = if paths.len() <= index.len() {
             paths
-                .iter()
-                .flat_map(|number| topics_of(index, self.paths[*number].id))
+                .after(None)
+                .flat_map(|number| topics_of(index, self.paths[number].id))
                 .filter_map(next_watched)
                 .min()
         } else {
