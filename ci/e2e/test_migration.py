@@ -18,7 +18,7 @@ APACHE_FLAGS = ["-Dzookeeper.snapCount=100", "-Dzookeeper.extendedTypesEnabled=t
 def test_migration_round_trip_preserves_everything(ensemble):
     # The servers run in turn, on the same port.
     apache, new, back = (ensemble.add(name=name).configure([], ["tickTime=2000"]) for name in ["apache", "new", "back"])
-    forever = {"max_tries": -1}
+    forever = {"max_tries": -1, "max_delay": 1}
     identity = [("digest", "ann:owl")]
     # A starting Apache server may accept a connection and never respond. kazoo waits for the session
     # timeout divided by the number of hosts, so with one host the session would expire first.
