@@ -11,6 +11,8 @@ cd "$(dirname "$0")/../.."
 source ci/steps/test-profile.sh
 # These variables could make single tests smaller.
 unset {AGREE,APPEND,DENSE,LINEAR,LOG,ZAB}_SEEDS LOG_STEPS PROPTEST_CASES RUNS SIMULATED TRIES ZAB_SEED
+# Many tests wait for a process or a timeout.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) + 1))}
 
 # The attribute `ignore` of each of these tests says what runs it.
 skipped=(
@@ -27,7 +29,7 @@ skipped=(
     write_fixtures
 )
 
-# The most expensive of the tests that are ignored as slow. Most of them search through many seeds.
+# The most expensive tests. Most of them search through many seeds.
 weekly=(
     a_leader_is_saturated
     a_learner_has_a_more_recent_log
@@ -35,12 +37,17 @@ weekly=(
     a_watcher_with_a_full_socket_stays_connected
     a_writer_is_paced
     bit_rot_finds_a_missing_checksum
+    c_bugs_are_found_and_stay_replayable_and_their_twins_pass
     correct_store_passes_and_every_trial_reaches_its_site
+    each_bug_is_found_and_replays_without_the_search
+    fifty_servers_run_under_every_theme
     kill_in_a_rare_sequence_finds_a_replacement_that_is_not_atomic
     lost_update_in_a_rust_test_is_found_and_its_twin_passes
     missing_sync_is_found_and_shrunk_and_runs_repeat
     polling_loops_yield_after_the_same_iterations_in_every_run
+    printed_line_declares_a_polling_loop_until_the_code_changes
     shards_and_a_killed_and_resumed_sweep_equal_a_whole_one
+    topics_hide_nothing_from_the_checks
 )
 case $* in
 '') skipped+=("${weekly[@]}") ;;
