@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 
 # The steps reuse the binaries that `cargo test` builds (see ci/steps/build.sh).
 export PROFILE=test
+export RUSTC_WORKSPACE_WRAPPER=$PWD/ci/steps/test-clippy.sh
 source ci/steps/test-profile.sh
 # Everything is built once, so the incremental cache would only cost time.
 export CARGO_INCREMENTAL=0
@@ -32,12 +33,15 @@ rustup component list --installed 2>/dev/null | grep -q '^clippy' || rustup comp
 # Both installations need this package, and apt-get cannot run twice concurrently.
 python3 -c 'import ensurepip' 2>/dev/null || ci/steps/install-packages.sh python3-venv
 source ci/steps/use-node.sh
-# The installations are network-bound, so they run in the background.
+
+# The build ends with one large crate, and the client suites and many tests mostly wait. Background
+# jobs use the CPU time that they leave.
+logs=$(mktemp -d)
 ci/server/install-clients.sh &
 installing_clients=$!
-ci/steps/install-tools.sh &
-installing_tools=$!
-trap wait EXIT # an installation left running would block the next CI run
+nice -n 19 ci/steps/repository.sh >"$logs/repository" 2>&1 &
+checking_repository=$!
+trap 'wait; rm -r "$logs"' EXIT # an installation left running would block the next CI run
 
 step "format"
 cargo fmt --all --check
@@ -63,12 +67,6 @@ check_simulator() {
     # Single runs, because one seed need not reach the probes that a sweep of a scenario requires.
     printf '%s\n' scenarios/*.toml | nice -n 19 xargs -P 2 -n 1 "$binaries/sim" --seed 0 --scenario
 
-    step "the verdict and the page of the nightly run"
-    SIM=$binaries/sim nice -n 19 python3 -B ci/nightly/test_nightly.py
-
-    step "the installers, the linters and the patches of mutants"
-    nice -n 19 python3 -B ci/steps/test_scripts.py
-
     step "determinism"
     MODES="debug-jobs-2 debug-alone" nice -n 19 ci/simulator/determinism.sh 2
 }
@@ -83,20 +81,29 @@ check_availability() {
         isolate-leader-20 link-leader-follower-20 one-down-pause-3 flap-all-2-in-6 latency-all-0.7
 }
 
-lint() {
-    step "lints"
-    # With the same setting as the tests, Cargo reuses their procedural macros and build scripts.
-    CARGO_PROFILE_DEV_LTO=$CARGO_PROFILE_TEST_LTO nice -n 19 cargo clippy --workspace --all-targets --locked -- -D warnings
+check_scripts() {
+    step "the verdict and the page of the nightly run"
+    SIM=$binaries/sim nice -n 19 python3 -B ci/nightly/test_nightly.py
+
+    step "the installers, the linters and the patches of mutants"
+    nice -n 19 python3 -B ci/steps/test_scripts.py
 }
 
-step "build"
+step "build and lint the binaries"
 binaries=$(ci/steps/build.sh)
 
-step "book, links, workflows, scripts, chart and dependencies"
-wait $installing_tools || { echo "check.sh: ci/steps/install-tools.sh failed; see above" >&2; exit 1; }
-ci/steps/repository.sh
+step "third-party clients"
+wait $installing_clients || { echo "check.sh: ci/server/install-clients.sh failed; see above" >&2; exit 1; }
+nice -n 19 cargo build --quiet --locked --workspace --all-targets --profile test >"$logs/build" 2>&1 &
+building=$!
+BINARIES=$binaries ci/server/clients.sh
 
-# These run before the lints, which lock the build directory.
+step "build and lint the tests and the benchmarks"
+finish $building "$logs/build"
+
+step "book, links, workflows, scripts, chart and dependencies"
+finish $checking_repository "$logs/repository"
+
 step "tests that need root"
 as_root=(--workspace --locked --test integration -- --ignored run_as_root)
 if [ "$(id -u)" = 0 ]; then
@@ -110,23 +117,19 @@ else
     echo "check.sh: SKIPPED, because this user is not root and has no passwordless sudo" >&2
 fi
 
-# Many tests wait or use only one core, and the client suites mostly wait for timeouts. These checks
-# get the remaining CPU time.
 {
     check_simulator
     check_availability
-    lint
-} >"$binaries/background.log" 2>&1 &
-checking_in_background=$!
+} >"$logs/simulator" 2>&1 &
+checking_simulator=$!
+check_scripts >"$logs/scripts" 2>&1 &
+checking_scripts=$!
 
 step "tests"
 # The limit is far above the usual time. If a test hangs, CI fails, and the output names the test.
 timeout 45m ci/steps/tests.sh
 
-step "third-party clients"
-wait $installing_clients || { echo "check.sh: ci/server/install-clients.sh failed; see above" >&2; exit 1; }
-BINARIES=$binaries ci/server/clients.sh
-
-finish $checking_in_background "$binaries/background.log"
+finish $checking_simulator "$logs/simulator"
+finish $checking_scripts "$logs/scripts"
 
 step "all checks passed"
