@@ -15,6 +15,15 @@ pub struct Grant {
     pub session: SessionId,
     pub timeout_ms: u64,
     pub is_read_only: bool,
+    pub requested_ns: u64,
+    pub granted_ns: u64,
+}
+
+/// The decision of a process to close a connection that has a session.
+#[derive(Clone, Copy)]
+pub struct SessionClose {
+    pub grant: Grant,
+    pub closed_ns: u64,
 }
 
 /// A request other than a ping that has no response yet.
@@ -30,6 +39,7 @@ pub struct PendingRequest {
 pub struct Connection {
     pub addr: SocketAddr,
     pub connect: Option<ConnectRequest>,
+    connect_ns: u64,
     pub grant: Option<Grant>,
     /// The number of frames from the client, and so the number of the latest request.
     pub frames_received: u64,
@@ -53,6 +63,7 @@ impl Connection {
         Connection {
             addr,
             connect: None,
+            connect_ns: now_ns,
             grant: None,
             frames_received: 0,
             frames_sent: 0,
@@ -73,6 +84,7 @@ impl Connection {
         let op = frame.op();
         if frame.connect.is_some() {
             self.connect.clone_from(&frame.connect);
+            self.connect_ns = now_ns;
         } else if let Some(header) = frame.header
             && op != Some(OpCode::Ping)
         {
@@ -85,7 +97,7 @@ impl Connection {
         }
     }
 
-    fn send(&mut self, frame: &ServerFrame<'_>) {
+    fn send(&mut self, now_ns: u64, frame: &ServerFrame<'_>) {
         self.frames_sent += 1;
         let header = if frame.is_notification() {
             None
@@ -108,6 +120,8 @@ impl Connection {
                 session: response.session,
                 timeout_ms: response.timeout_ms as u64,
                 is_read_only: response.read_only == Some(true),
+                requested_ns: self.connect_ns,
+                granted_ns: now_ns,
             });
         }
     }
@@ -119,8 +133,7 @@ pub struct Connections {
     all: BTreeMap<ConnId, Connection>,
     /// An index of the connections that are open and have a session.
     served: BTreeMap<ConnId, Grant>,
-    /// When the process last decided to close a connection of each session, in ns.
-    pub closed_ns: BTreeMap<SessionId, u64>,
+    pub last_closes: BTreeMap<SessionId, SessionClose>,
 }
 
 impl Connections {
@@ -161,7 +174,7 @@ impl Connections {
                 connection.receive(now_ns, frame);
             }),
             Fact::Response { conn, frame, .. } => {
-                self.update(conn, |connection| connection.send(frame));
+                self.update(conn, |connection| connection.send(now_ns, frame));
                 if frame.connect.is_some()
                     && let Some(grant) = self.get(conn).and_then(|connection| connection.grant)
                 {
@@ -191,7 +204,11 @@ impl Connections {
             }
             Fact::Output(_, &Output::ClientClose { conn, .. }) => {
                 if let Some(grant) = self.close(conn) {
-                    self.closed_ns.insert(grant.session, now_ns);
+                    let close = SessionClose {
+                        grant,
+                        closed_ns: now_ns,
+                    };
+                    self.last_closes.insert(grant.session, close);
                 }
             }
             _ => {}

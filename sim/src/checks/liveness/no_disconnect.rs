@@ -8,11 +8,13 @@ use crate::checks::check::{Check, Lifetime, Registration};
 use crate::checks::findings::Findings;
 use crate::checks::invariant::Invariant;
 use crate::model::cluster::ClusterModel;
+use crate::model::connections::SessionClose;
 use crate::model::observation::{Fact, FactKind, Observation};
 use crate::model::servers::ServerModel;
 use crate::record::cluster_state::with_cluster_state;
 use crate::setup::exemption::{Exemption, ExemptionSet};
 use gamekeeper_core::base::{ServerId, SessionId};
+use gamekeeper_io::time::NS_PER_MS;
 use gamekeeper_reports::rundir::{Evidence, Source};
 use gamekeeper_workload::LostConnection;
 use std::ops::{Range, RangeInclusive};
@@ -58,10 +60,10 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
     let server = model.server(ServerId(lost.server as u16));
     let session = SessionId(lost.session);
     // A slow client sees the close only after it has read the responses that precede it.
-    let closes = &server.process.connections.closed_ns;
+    let closes = &server.process.connections.last_closes;
     let closed_ns = closes
         .get(&session)
-        .copied()
+        .map(|close| close.closed_ns)
         .filter(|ns| (lost.connected..lost.until).contains(ns))
         .unwrap_or(lost.until);
     let is_closing = server
@@ -70,29 +72,46 @@ fn excuse_loss(lost: &LostConnection, model: &ClusterModel) -> ExemptionSet {
     let open_ns = lost.connected..closed_ns;
     Exemption::ClosingSession.when(is_closing)
         | model.excuse_client(lost.address, lost.connected, lost.until)
-        | excuse_close(model, lost.server, open_ns, lost.timeout_ms)
+        | excuse_close(model, lost.server, session, open_ns, lost.timeout_ms)
 }
 
 /// Why a server was allowed to close a connection that was open during this interval.
 pub fn excuse_close(
     model: &ClusterModel,
     server: u32,
+    session: SessionId,
     open_ns: Range<u64>,
     timeout_ms: u64,
 ) -> ExemptionSet {
     let health = model.health();
-    let closes = &model.server(ServerId(server as u16)).closes;
+    let ServerModel {
+        closes, process, ..
+    } = model.server(ServerId(server as u16));
+    let delays = health.bounds.delays;
+    let last_close = process.connections.last_closes.get(&session);
+    let has_handshake_used_lease = last_close.is_some_and(|close| {
+        close.closed_ns == open_ns.end && ends_first_lease(close, delays.renewal_ms())
+    });
     // The close may have been on its way to the client.
     let closing_ns = open_ns.end.saturating_sub(health.bounds.response_ns)..open_ns.end;
     Exemption::ClosedHandshake.when(timeout_ms == 0)
         | Exemption::LearnerBehind.when(closes.was_behind(closing_ns))
         | Exemption::ShortSession
-            .when((1..health.bounds.delays.session_ms_min()).contains(&timeout_ms))
+            .when((1..delays.session_ms_min()).contains(&timeout_ms) || has_handshake_used_lease)
         | health
             .availability
             .unavailability(server, open_ns.start, |since| {
                 open_ns.end <= since + health.bounds.renewal_ns
             })
+}
+
+/// True if the first lease ran out before a renewal could arrive. That lease starts with the connect
+/// request, but a renewal can begin only after the handshake, which may wait behind large writes.
+fn ends_first_lease(close: &SessionClose, renewal_ms: u64) -> bool {
+    let SessionClose { grant, closed_ns } = close;
+    // A lease lasts 99% of the timeout, on a clock that may be 1% fast.
+    let expired_ns = grant.requested_ns + grant.timeout_ms * NS_PER_MS / 100 * 98;
+    (expired_ns..grant.granted_ns + renewal_ms * NS_PER_MS).contains(closed_ns)
 }
 
 /// Quotes why the server says that it closed the connection. `None` if the client has timed out.

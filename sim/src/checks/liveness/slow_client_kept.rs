@@ -30,10 +30,10 @@ impl Check for SlowClientKept {
         let since_ns = std::mem::replace(&mut self.previous_tick_ns, seen.at_ns);
         for pinging in &tick.pinging {
             let server = ServerId(pinging.server as u16);
-            let closes = &model.server(server).process.connections.closed_ns;
+            let closes = &model.server(server).process.connections.last_closes;
             let closed_ns = closes
                 .get(&pinging.session)
-                .copied()
+                .map(|close| close.closed_ns)
                 .filter(|ns| *ns >= since_ns);
             let at_ns = closed_ns.unwrap_or(seen.at_ns);
             if pinging.until.is_some_and(|ns| ns <= at_ns) {
@@ -42,6 +42,7 @@ impl Check for SlowClientKept {
             let exemptions = excuse_close(
                 model,
                 pinging.server,
+                pinging.session,
                 pinging.connected..at_ns,
                 pinging.timeout_ms,
             );
@@ -75,6 +76,9 @@ mod tests {
     use super::*;
     use crate::checks::testing::*;
     use crate::setup::exemption::Exemption;
+    use gamekeeper_core::jute::Record;
+    use gamekeeper_core::proto::{ConnectRequest, ConnectResponse};
+    use gamekeeper_core::server::Output;
     use gamekeeper_io::time::NS_PER_S;
     use gamekeeper_workload::PingingSession;
 
@@ -101,5 +105,41 @@ mod tests {
         closes(2, false).assert_violates(Invariant::SlowClientKept);
         closes(2, true).assert_holds(Invariant::SlowClientKept);
         closes(3, false).assert_exempt(Invariant::SlowClientKept, Exemption::Unavailable);
+    }
+
+    #[test]
+    fn only_a_handshake_that_leaves_no_time_for_a_renewal_excuses_a_close() {
+        let closes_after = |handshake_ms: u64, served_ms: u64| {
+            let mut script = Script::checking(Invariant::SlowClientKept);
+            script.elect(1, 1, &[2]);
+            script.wait_s(600);
+            let connected = script.now_ns();
+            let conn = script.accept(2);
+            let input = script.read(2, conn, ConnectRequest::default().to_bytes());
+            script.step(2, input, &[]);
+            script.advance_ms(handshake_ms);
+            let response = ConnectResponse {
+                session: SESSION,
+                timeout_ms: 30_000,
+                ..ConnectResponse::expired(false)
+            };
+            let frame = response.to_bytes();
+            script.emit(2, &[Output::ClientSend { conn, frame }]);
+            script.world.pinging.push(PingingSession {
+                server: 2,
+                session: SESSION,
+                timeout_ms: 30_000,
+                connected,
+                until: None,
+            });
+            script.advance_ms(served_ms);
+            script.emit(2, &[client_close(conn)]);
+            script.tick();
+            script
+        };
+        closes_after(29_690, 10).assert_exempt(Invariant::SlowClientKept, Exemption::ShortSession);
+        closes_after(20_000, 10).assert_violates(Invariant::SlowClientKept);
+        closes_after(20_000, 9_700).assert_violates(Invariant::SlowClientKept);
+        closes_after(29_690, 9_700).assert_violates(Invariant::SlowClientKept);
     }
 }
