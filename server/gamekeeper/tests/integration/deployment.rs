@@ -12,6 +12,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -180,6 +181,11 @@ impl Host {
 
     /// The content of the data files, without the lock and the files that identify the log.
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        wait_for("a listing whose files still exist", || self.read_files())
+    }
+
+    /// Returns `None` if the running server renamed or deleted a file after it was listed.
+    fn read_files(&self) -> Option<BTreeMap<PathBuf, Vec<u8>>> {
         let entries = fs::read_dir(self.path("data/gamekeeper")).expect("is there");
         let paths = entries.map(|entry| entry.expect("is there").path());
         let is_ignored = |name: &OsStr| {
@@ -189,7 +195,10 @@ impl Host {
         };
         paths
             .filter(|path| !path.is_dir() && !path.file_name().is_some_and(is_ignored))
-            .map(|path| (path.clone(), fs::read(path).expect("reads")))
+            .map(|path| match fs::read(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => None,
+                bytes => Some((path, bytes.expect("reads"))),
+            })
             .collect()
     }
 
