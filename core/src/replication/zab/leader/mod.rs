@@ -46,7 +46,7 @@ use super::liveness::quorum_watch;
 use super::liveness::quorum_watch::QuorumWatch;
 use super::local_state::LocalState;
 use super::messages::message::{LearnerInfo, Message};
-use super::messages::status::PeerState;
+use super::messages::status::{PeerState, Position};
 use super::step_down::{StepDown, Transition};
 use crate::base::event::Notice;
 use crate::base::{
@@ -250,7 +250,20 @@ impl Leader {
     fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
         replica == local.replica()
             || self.learner(replica).is_some()
-            || quorum_watch::is_expected(&local.view(), replica, local.position())
+            || quorum_watch::is_expected(&local.view(), replica, self.coming_position(local))
+    }
+
+    /// This server's position once its pending write is durable. The new epoch lets a voter with a more
+    /// recent log follow. A leader that gave up before that would still outrank the voter, and the two
+    /// could take turns to fail with a faulty third voter, each without the other.
+    fn coming_position(&self, local: &LocalState) -> Position {
+        match self.phase {
+            LeaderPhase::Discovery | LeaderPhase::ProposingEpoch => local.position(),
+            LeaderPhase::Synchronisation | LeaderPhase::Broadcast => Position {
+                current: self.epoch,
+                ..local.position()
+            },
+        }
     }
 
     /// The progress of a replica. A server has at most one accepted link.
