@@ -66,6 +66,12 @@ impl Election {
         }
     }
 
+    /// For how long this server has delayed its candidacy in this election, in ms.
+    pub(super) fn deferred_ms(&self, now: Mono) -> u64 {
+        self.delayed_since
+            .map_or(0, |since| now.ms_since(since).min(self.delay_ms))
+    }
+
     pub(super) fn deadline(&self) -> Option<Mono> {
         earlier(self.finalize_at, self.listens_until)
     }

@@ -234,7 +234,6 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        self.watch.record_progress(now.mono);
         self.disk_lag.record_durable(local.history.durable());
         if self.phase == LeaderPhase::Broadcast {
             out.push(
@@ -245,6 +244,7 @@ impl Leader {
             );
             self.try_commit(local, now, out);
         } else {
+            self.watch.record_progress(now.mono);
             self.establish(local, out);
         }
         Transition::None
