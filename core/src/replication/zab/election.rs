@@ -15,7 +15,7 @@ use super::local_state::LocalState;
 use super::membership::bootstrap;
 use super::messages::status::{PeerState, Position, Status};
 use super::step_down::Transition;
-use crate::base::{Mono, Now, ReplicaId, earlier};
+use crate::base::{Mono, Now, ProcessId, ReplicaId, earlier};
 
 /// The state of one election.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,8 @@ pub struct Election {
     /// True if this server left its leader without suspecting it, usually because the link was
     /// closed. The other voters may need a leader timeout to notice a failure.
     pub(super) is_early: bool,
+    /// The leader that this server has just left, if it did not last.
+    pub(super) unproven_leader: Option<(ReplicaId, ProcessId)>,
 }
 
 impl Election {
@@ -66,14 +68,22 @@ impl Election {
         }
     }
 
-    /// For how long this server has delayed its candidacy in this election, in ms.
-    pub(super) fn deferred_ms(&self, now: Mono) -> u64 {
-        self.delayed_since
-            .map_or(0, |since| now.ms_since(since).min(self.delay_ms))
-    }
-
     pub(super) fn deadline(&self) -> Option<Mono> {
         earlier(self.finalize_at, self.listens_until)
+    }
+
+    /// Lets the other voters try first if a leader that did not last has restarted. The restart has erased
+    /// its penalty, so it could otherwise win and crash indefinitely.
+    fn avoid_crash_loop(&mut self, local: &mut LocalState, now: Mono) {
+        let has_restarted = |&mut (leader, process): &mut (ReplicaId, ProcessId)| {
+            local
+                .peer(leader)
+                .is_some_and(|peer| peer.process != process)
+                && local.view().has_quorum_without(leader)
+        };
+        if let Some((leader, _)) = self.unproven_leader.take_if(has_restarted) {
+            local.candidacy.avoid(leader.server, &local.config, now);
+        }
     }
 
     /// Updates the vote, and ends the election if it is decided. Called after every input.
@@ -84,6 +94,7 @@ impl Election {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         local.candidacy.expire(now.mono);
+        self.avoid_crash_loop(local, now.mono);
         // A slow write or a partition would use up the delay, and this server could then stand ahead of
         // every peer.
         if local.candidacy.is_disk_suspect(now.mono) && (local.is_writing() || !has_quorum(local)) {

@@ -245,7 +245,7 @@ impl Leader {
             self.try_commit(local, now, out);
         } else {
             self.watch.record_progress(now.mono);
-            self.establish(local, out);
+            self.establish(local, now, out);
         }
         Transition::None
     }
@@ -263,7 +263,7 @@ impl Leader {
                 self.promised.insert(local.replica());
                 self.begin_sync(local, out);
             }
-            LeaderPhase::Synchronisation => self.establish(local, out),
+            LeaderPhase::Synchronisation => self.establish(local, now, out),
             LeaderPhase::Discovery | LeaderPhase::ProposingEpoch | LeaderPhase::Broadcast => {}
         }
         Transition::None

@@ -256,14 +256,14 @@ impl Leader {
         if self.serves {
             self.send_up_to_date(local, link, now, out);
         }
-        self.establish(local, out);
+        self.establish(local, now, out);
         self.try_commit(local, now, out);
         Transition::None
     }
 
     /// Establishes the epoch once the whole history and the current epoch are durable on a quorum
     /// that includes this server.
-    pub fn establish(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
+    pub fn establish(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let ready = self.phase == LeaderPhase::Synchronisation
             && local.epochs.current() == self.epoch
             && local.history.is_durable();
@@ -278,6 +278,7 @@ impl Leader {
             return;
         }
         self.phase = LeaderPhase::Broadcast;
+        self.watch.record_progress(now.mono);
         let history_last = local.history.last();
         out.push(Event::Acked { zxid: history_last }.into());
         out.push(
