@@ -36,6 +36,8 @@ pub struct Election {
     pub(super) is_early: bool,
     /// The leader that this server has just left, if it did not last.
     pub(super) unproven_leader: Option<(ReplicaId, ProcessId)>,
+    /// The end of the time that the other voters get for an election without that leader.
+    avoids_until: Option<Mono>,
 }
 
 impl Election {
@@ -69,21 +71,25 @@ impl Election {
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        earlier(self.finalize_at, self.listens_until)
+        earlier(
+            self.finalize_at,
+            earlier(self.listens_until, self.avoids_until),
+        )
     }
 
-    /// Lets the other voters try first if a leader that did not last has restarted. The restart has erased
-    /// its penalty, so it could otherwise win and crash indefinitely.
-    fn avoid_crash_loop(&mut self, local: &mut LocalState, now: Mono) {
-        let has_restarted = |&mut (leader, process): &mut (ReplicaId, ProcessId)| {
-            local
-                .peer(leader)
-                .is_some_and(|peer| peer.process != process)
-                && local.view().has_quorum_without(leader)
-        };
-        if let Some((leader, _)) = self.unproven_leader.take_if(has_restarted) {
-            local.candidacy.avoid(leader.server, &local.config, now);
+    /// The server that this election should not elect: a leader that did not last and has restarted. The
+    /// restart has erased its penalty, so it could otherwise win and crash indefinitely.
+    fn find_avoided(&mut self, local: &LocalState, now: Mono) -> Option<ReplicaId> {
+        if self.avoids_until.take_if(|until| *until <= now).is_some() {
+            self.unproven_leader = None;
         }
+        let (leader, process) = self.unproven_leader?;
+        if local.peer(leader)?.process == process || !local.view().has_quorum_without(leader) {
+            return None;
+        }
+        let ms = self.delay_ms + local.config.quorum_timeout_ms();
+        self.avoids_until.get_or_insert(now.plus_ms(ms));
+        Some(leader)
     }
 
     /// Updates the vote, and ends the election if it is decided. Called after every input.
@@ -94,7 +100,6 @@ impl Election {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         local.candidacy.expire(now.mono);
-        self.avoid_crash_loop(local, now.mono);
         // A slow write or a partition would use up the delay, and this server could then stand ahead of
         // every peer.
         if local.candidacy.is_disk_suspect(now.mono) && (local.is_writing() || !has_quorum(local)) {
@@ -108,11 +113,12 @@ impl Election {
             .or(defers_until.filter(|until| now.mono < *until));
         bootstrap::remember_members(local);
         bootstrap::try_bootstrap(local, now, out);
-        let vote = choose_vote(local, self.listens_until.is_none());
+        let avoided = self.find_avoided(local, now.mono);
+        let vote = choose_vote(local, self.listens_until.is_none(), avoided);
         if std::mem::replace(&mut self.vote, vote) != vote {
             self.finalize_at = None;
         }
-        if let Some(leader) = existing_leader(local) {
+        if let Some(leader) = existing_leader(local, avoided) {
             return Transition::Follow(leader.replica);
         }
         let (Some(vote), Some(configuration)) = (vote, local.configuration()) else {
@@ -175,7 +181,11 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
 
 /// Chooses the candidate with the most recent log. Among equals it chooses the successor that the
 /// last leader has named, and otherwise the highest server id.
-fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> {
+fn choose_vote(
+    local: &LocalState,
+    may_be_candidate: bool,
+    avoided: Option<ReplicaId>,
+) -> Option<ReplicaId> {
     if !local.is_available() {
         return None;
     }
@@ -208,6 +218,7 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
     // because discovery rejects a leader that is behind (invariant 4).
     let rank = |&(position, replica): &_| (position, Some(replica) == successor, replica);
     candidates
+        .filter(|(_, replica)| Some(*replica) != avoided)
         .chain(own)
         .max_by_key(rank)
         .map(|(_, replica)| replica)
@@ -229,14 +240,16 @@ fn is_candidate(local: &LocalState) -> bool {
 
 /// The peer to follow without a vote: the established leader with the latest epoch or, if there is
 /// none, the election winner with the most recent log.
-fn existing_leader(local: &LocalState) -> Option<&Status> {
+fn existing_leader(local: &LocalState, avoided: Option<ReplicaId>) -> Option<&Status> {
     local
         .peers()
         .filter_map(|peer| match peer.state {
             PeerState::Leading { epoch } | PeerState::LostQuorum { epoch } => {
                 Some(((Some(epoch), Position::default()), peer))
             }
-            PeerState::Elected { position } => Some(((None, position), peer)),
+            PeerState::Elected { position } => {
+                (Some(peer.replica) != avoided).then_some(((None, position), peer))
+            }
             PeerState::Unavailable
             | PeerState::Looking { .. }
             | PeerState::Following { .. }
