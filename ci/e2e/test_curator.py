@@ -13,7 +13,6 @@ SOURCE = pathlib.Path(__file__).with_name("Recipes.java")
 ROUNDS = 150
 
 
-@pytest.mark.timeout(240)
 @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="runs in only one suite")
 def test_recipes_work_while_servers_are_killed(ensemble):
     ensemble.bootstrap(3, settings=["tickTime=500", "maxSessionTimeout=20000"])

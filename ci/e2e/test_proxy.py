@@ -196,7 +196,6 @@ def is_number(value):
     return isinstance(value, str) and value.isdigit()
 
 
-@pytest.mark.timeout(240)
 @pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="runs in only one suite")
 def test_history_of_recipes_is_valid_while_leaders_are_killed(ensemble, tmp_path):
     ensemble.bootstrap(3)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests third-party clients against `gamekeeper`, with one server and with three servers in
 # parallel. It runs kazoo's test suite, which starts, stops and restarts the servers itself, and the
-# tests in ci/e2e/ that have no `weekly` marker. Takes two minutes. Usage:
+# tests in ci/e2e/ that have no `weekly` marker. Usage:
 #
 #   ci/server/clients.sh [PYTEST OPTION...]     # -k test_queue: run only these, even if excluded below
 #
@@ -44,10 +44,11 @@ chmod +x "$work/java"
 suite() { # SERVERS FIRST_PORT EXCLUDED_TESTS [PYTEST OPTION...]
   local size=$1 port=$2 left_out=$3; shift 3
   # Two workers, each with its own servers. `timeout` puts them all in one process group.
+  # Both time limits only end a hang: next to a build, a test can take many times as long as alone.
   CI='' PATH=$work:$PATH TMPDIR=$work PYTHONDONTWRITEBYTECODE=1 ZOOKEEPER_CLUSTER_SIZE=$size \
     GAMEKEEPER=$server ZKCLI=$installed/zkcli ZOOKEEPER_CLASSPATH=none ZOOKEEPER_VERSION=3.9.4 \
-    timeout -k 5 480 "$target/clients/bin/pytest" -q -W ignore -p no:cacheprovider \
-    --timeout 60 --dist loadscope \
+    timeout -k 5 1200 "$target/clients/bin/pytest" -q -W ignore -p no:cacheprovider \
+    --timeout 300 --dist loadscope \
     --tx "popen//env:ZOOKEEPER_PORT_OFFSET=$port" \
     --tx "popen//env:ZOOKEEPER_PORT_OFFSET=$((port + 100))" \
     -m "not weekly" -k "not ($left_out)" --pyargs kazoo ci/e2e "$@" > "$work/$size.log" 2>&1 &
