@@ -82,8 +82,9 @@ check_availability() {
 }
 
 check_scripts() {
-    step "the verdict and the page of the nightly run"
-    SIM=$binaries/sim nice -n 19 python3 -B ci/nightly/test_nightly.py
+    # The weekly part `nightly` runs the other tests of this file.
+    step "the nightly run opens the histories of earlier releases"
+    SIM=$binaries/sim nice -n 19 python3 -B ci/nightly/test_nightly.py -k test_history_of
 
     step "the installers, the linters and the patches of mutants"
     nice -n 19 python3 -B ci/steps/test_scripts.py

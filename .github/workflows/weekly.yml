@@ -29,7 +29,7 @@ jobs:
           - parts: logless determinism
           - parts: zab
           - parts: speed
-          - parts: published page
+          - parts: published page nightly
           - parts: mutants
           - parts: score
           # Server

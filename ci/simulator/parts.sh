@@ -44,6 +44,13 @@ run_published() { step published ci/simulator/published.sh; }
 part page "Test the HTML pages of runs and sweeps in a browser"
 run_page() { step page ci/simulator/browser.sh; }
 
+part nightly "Test the verdict and the page of the nightly run"
+run_nightly() {
+    install_packages python3
+    build_release
+    SIM=$release/sim step nightly python3 -B ci/nightly/test_nightly.py
+}
+
 part mutants "Check that sweeps find each classic bug in ci/mutants"
 # SCALE reduces the number of mutants and not of seeds, because a mutant may survive a short sweep.
 run_mutants() {
