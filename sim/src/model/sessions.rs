@@ -117,6 +117,10 @@ impl Sessions {
             Fact::Input(Input::ClientReads { conn } | Input::ClientScheduled { conn, .. }) => {
                 self.touch(now_ns, grant(*conn)?.session)
             }
+            // A full socket accepts output again only after its client has read.
+            Fact::Input(&Input::ClientSocketFull { conn, is_full }) if !is_full => {
+                self.touch(now_ns, grant(conn)?.session)
+            }
             // Only the socket is believed, so a session that waiting data renews becomes overdue.
             Fact::Input(&Input::ClientActive { conn })
                 if process.client_sockets.of(conn)?.input.confirms_activity =>

@@ -391,6 +391,26 @@ mod tests {
     }
 
     #[test]
+    fn a_socket_that_drains_restarts_the_timeout_and_one_that_fills_does_not() {
+        let after_report = |is_full| {
+            let mut script = Script::checking(Invariant::TimelyExpiry);
+            script.elect(1, 1, &[2, 3]);
+            script.run_s(600);
+            script.open_session(1, SESSION, 30_000);
+            let conn = script.connect(1, SESSION, 30_000);
+            script.run_s(25);
+            script.step(1, Input::ClientSocketFull { conn, is_full }, &[]);
+            script.run_s(30);
+            script
+        };
+        after_report(true).assert_violates(Invariant::TimelyExpiry);
+        let mut script = after_report(false);
+        script.assert_holds(Invariant::TimelyExpiry);
+        script.run_s(30);
+        script.assert_violates(Invariant::TimelyExpiry);
+    }
+
+    #[test]
     fn a_late_connect_response_restarts_the_timeout() {
         let mut script = Script::checking(Invariant::TimelyExpiry);
         script.elect(1, 1, &[2, 3]);
